@@ -14,6 +14,7 @@ pub(crate) mod hosts;
 mod job_reads;
 pub(crate) mod jobs;
 mod login;
+mod metrics;
 #[cfg(test)]
 mod openapi;
 mod output;

@@ -4,8 +4,8 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json};
 use hearsay_control::model::account::{ALL, Role};
-use hearsay_web::gauge;
 
+use super::metrics::Metrics;
 use super::{AppState, Routes};
 use crate::health::{self, HealthReport};
 use crate::service::App;
@@ -32,19 +32,18 @@ async fn list(State(app): AppState, Extension(account): Extension<Account>) -> J
     Json(reports)
 }
 
-/// Appends a Prometheus gauge with the health of each source.
-pub(super) fn add_metrics(app: &App, text: &mut String) {
+/// Adds a Prometheus gauge with the health of each source.
+pub(super) fn add_metrics(app: &App, metrics: &mut Metrics) {
     let value = |report: HealthReport| {
         (
-            format!("source=\"{}\"", report.name),
+            [("source", report.name)],
             usize::from(report.state == health::HealthState::Healthy),
         )
     };
     let values = app.source_health.reports().into_iter().map(value);
-    gauge(
-        text,
+    metrics.add_gauges(
         "source_healthy",
-        "1 if the server can read and write this source of jobs.",
+        "1 if the server can read and write this source of jobs",
         values,
     );
 }

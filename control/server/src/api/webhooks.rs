@@ -11,9 +11,10 @@ use axum::routing::{delete, get, post};
 use axum::{Extension, Json};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::time::Time;
-use hearsay_web::{Body, Parameters, Problem, Segment, gauge};
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
+use super::metrics::Metrics;
 use super::{AppState, Routes, SortedJson};
 use crate::clock::wall_time;
 use crate::health;
@@ -267,27 +268,24 @@ async fn discard(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Appends Prometheus gauges with the numbers of failing webhooks and of messages that were set aside. They name no
+/// Adds Prometheus gauges with the numbers of failing webhooks and of messages that were set aside. They name no
 /// webhook, because viewers may read them.
-pub(super) async fn add_metrics(app: &Arc<App>, text: &mut String) -> Result<(), Problem> {
+pub(super) async fn add_metrics(app: &Arc<App>, metrics: &mut Metrics) -> Result<(), Problem> {
     let mut failing = 0;
     for (name, _) in app.read(Store::webhooks).await? {
         failing += usize::from(app.health_of_webhook(&name).await?.problem.is_some());
     }
-    gauge(
-        text,
+    metrics.add_gauge(
         "webhooks_failing",
-        "Webhooks whose last attempt failed, or that have set messages aside.",
-        // The gauge has one value, without labels.
-        [(String::new(), failing)],
+        "Webhooks whose last attempt failed, or that have set messages aside",
+        failing,
     );
 
     let set_aside = app.read(|store| store.set_aside_count(None)).await?;
-    gauge(
-        text,
+    metrics.add_gauge(
         "webhook_messages_set_aside",
-        "Messages that a receiver has refused, and that wait for an admin.",
-        [("", set_aside as usize)],
+        "Messages that a receiver has refused, and that wait for an admin",
+        set_aside as usize,
     );
     Ok(())
 }

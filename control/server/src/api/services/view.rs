@@ -12,11 +12,12 @@ use hearsay_control::model::time::Time;
 use hearsay_control::schema::ServiceSettings;
 use hearsay_control::services::stack::Settings;
 use hearsay_control::services::{self, Member, Report, Service, UnknownPromotion, Version, Wanted};
-use hearsay_web::{Parameters, Problem, Segment, gauge};
+use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::{ServicePath, VisibleRows};
 use crate::api::AppState;
+use crate::api::metrics::Metrics;
 use crate::service::access::Account;
 use crate::service::jobs::parse_job_id;
 use crate::service::services::OperationView;
@@ -289,26 +290,33 @@ pub(super) async fn show_operation(
     app.operation_view(&account, parse_job_id(&id)?).await.map(Json)
 }
 
-/// Appends a Prometheus gauge with the health of each member that should be running.
-pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text: &mut String) -> Result<(), Problem> {
+/// Adds a Prometheus gauge with the health of each member that should be running.
+pub(in crate::api) async fn add_metrics(
+    app: &Arc<App>,
+    account: &Account,
+    metrics: &mut Metrics,
+) -> Result<(), Problem> {
     let rows = VisibleRows::read(app, account).await?;
     let running = rows.services.iter().filter(|service| service.wanted == Wanted::Running);
 
-    // None of these names can contain a character that needs escaping in a Prometheus label.
     let health = running
         .flat_map(|service| service.members.iter().map(move |member| (service, member)))
         .filter(|(_, member)| !member.kept_down)
         .map(|(service, member)| {
             let MemberView { host, role, state, .. } = rows.member_view(app, service, member);
             let Service { cluster, name, .. } = service;
-            let labels = format!(r#"cluster="{cluster}",service="{name}",role="{role}",host="{host}""#);
+            let labels = [
+                ("cluster", cluster.clone()),
+                ("service", name.clone()),
+                ("role", role),
+                ("host", host),
+            ];
             (labels, usize::from(state == services::State::Healthy))
         });
 
-    gauge(
-        text,
+    metrics.add_gauges(
         "service_member_healthy",
-        "1 if the host is connected and reports the member healthy.",
+        "1 if the host is connected and reports the member healthy",
         health,
     );
     Ok(())

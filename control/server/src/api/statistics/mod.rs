@@ -6,8 +6,6 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::header;
-use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use hearsay_control::fleet::HostComponent;
 use hearsay_control::model::account::{ALL, Role};
@@ -18,9 +16,10 @@ use hearsay_control::model::time::Time;
 use hearsay_control::model::{job, update};
 #[cfg(test)]
 use hearsay_control::schema::DurationText;
-use hearsay_web::{Parameters, Problem, gauge};
+use hearsay_web::{Parameters, Problem};
 use serde::Deserialize;
 
+use super::metrics::{Labels, Metrics};
 use super::{AppState, sources, webhooks};
 use crate::clock::wall_time;
 use crate::service::App;
@@ -60,10 +59,7 @@ pub(super) async fn statistics(
 }
 
 /// `GET /metrics`
-pub(super) async fn metrics(
-    State(app): AppState,
-    Extension(account): Extension<Account>,
-) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn metrics(State(app): AppState, Extension(account): Extension<Account>) -> Result<Metrics, Problem> {
     account.require_role(Role::Viewer, ALL)?;
 
     let read = |store: &Store| Ok((store.hosts()?, store.jobs_by_state()?, store.open_tasks_by_state()?));
@@ -80,55 +76,46 @@ pub(super) async fn metrics(
         .filter(|host| alive.get(&host.name) == Some(&false))
         .count();
 
-    let mut text = String::new();
-    gauge(
-        &mut text,
+    let mut metrics = Metrics::new();
+    metrics.add_gauges(
         "server_info",
-        "This server.",
-        [(concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1)],
+        "This server",
+        [([("version", env!("CARGO_PKG_VERSION").to_owned())], 1)],
     );
-    gauge(&mut text, "hosts", "Hosts.", [("", hosts.len())]);
-    gauge(&mut text, "hosts_connected", "Hosts with a session.", [("", connected)]);
-    gauge(
-        &mut text,
-        "hosts_dead",
-        "Hosts that the gossip network declared dead.",
-        [("", dead)],
-    );
-    gauge(
-        &mut text,
+    metrics.add_gauge("hosts", "Hosts", hosts.len());
+    metrics.add_gauge("hosts_connected", "Hosts with a session", connected);
+    metrics.add_gauge("hosts_dead", "Hosts that the gossip network declared dead", dead);
+    metrics.add_gauges(
         "jobs",
-        "Jobs of the last 90 days by state.",
+        "Jobs of the last 90 days by state",
         counts_by_state(
             &jobs,
             &[Pending, Running, Successful, Failed, Canceled].map(job::State::name),
         ),
     );
-    gauge(
-        &mut text,
+    metrics.add_gauges(
         "open_tasks",
-        "Tasks of open jobs by state.",
+        "Tasks of open jobs by state",
         counts_by_state(&tasks, &[Pending, Running].map(job::State::name)),
     );
 
-    sources::add_metrics(&app, &mut text);
-    webhooks::add_metrics(&app, &mut text).await?;
-    add_backup_metric(&app, &mut text).await?;
-    schedules::add_metrics(&app, &mut text).await?;
-    add_update_metrics(&app, &mut text).await?;
-    super::services::add_metrics(&app, &account, &mut text).await?;
+    sources::add_metrics(&app, &mut metrics);
+    webhooks::add_metrics(&app, &mut metrics).await?;
+    add_backup_metric(&app, &mut metrics).await?;
+    schedules::add_metrics(&app, &mut metrics).await?;
+    add_update_metrics(&app, &mut metrics).await?;
+    super::services::add_metrics(&app, &account, &mut metrics).await?;
 
-    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
+    Ok(metrics)
 }
 
-/// Appends the gauge with the time of the last backup. It is 0 without a backup, so that an alert on its age fires.
-async fn add_backup_metric(app: &App, text: &mut String) -> Result<(), Problem> {
+/// Adds the gauge with the time of the last backup. It is 0 without a backup, so that an alert on its age fires.
+async fn add_backup_metric(app: &App, metrics: &mut Metrics) -> Result<(), Problem> {
     let last_backup = app.read_in(ReadKind::Lookup, Store::last_backup).await?;
-    gauge(
-        text,
+    metrics.add_gauge(
         "last_backup_timestamp_seconds",
-        "When the last complete backup of the server began, or 0.",
-        [("", unix_seconds(last_backup.unwrap_or(Time(0))))],
+        "When the last complete backup of the server began, or 0",
+        unix_seconds(last_backup.unwrap_or(Time(0))),
     );
     Ok(())
 }
@@ -137,8 +124,8 @@ fn unix_seconds(time: Time) -> usize {
     (time.0 / 1000) as usize
 }
 
-/// Appends the gauges for updates, patches and the health of components.
-async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem> {
+/// Adds the gauges for updates, patches and the health of components.
+async fn add_update_metrics(app: &App, metrics: &mut Metrics) -> Result<(), Problem> {
     use update::State::{
         Failed, Incomplete, Inconsistent, RollbackIncomplete, RolledBack, RollingBack, Running, Successful,
     };
@@ -159,32 +146,28 @@ async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem>
         Inconsistent,
     ]
     .map(update::State::name);
-    gauge(
-        text,
+    metrics.add_gauges(
         "updates",
-        "Updates of the last 90 days, and older ones in use, by state.",
+        "Updates of the last 90 days, and older ones in use, by state",
         counts_by_state(&updates, &states),
     );
-    gauge(
-        text,
+    metrics.add_gauges(
         "patches",
-        "Patches of the last 90 days by state.",
+        "Patches of the last 90 days by state",
         counts_by_state(&patches, &states),
     );
 
     // A component whose host is not connected does not count as healthy.
     app.mark_absent_components(&mut components);
-    // Names of hosts and components cannot contain a character that needs escaping in a Prometheus label.
     let health = components.iter().map(|HostComponent { host, component, .. }| {
         (
-            format!("host=\"{host}\",component=\"{}\"", component.name),
+            [("host", host.clone()), ("component", component.name.clone())],
             usize::from(component.state == Health::Healthy),
         )
     });
-    gauge(
-        text,
+    metrics.add_gauges(
         "component_healthy",
-        "1 if the host is connected and reports the component healthy.",
+        "1 if the host is connected and reports the component healthy",
         health,
     );
     Ok(())
@@ -192,7 +175,7 @@ async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem>
 
 /// Returns the Prometheus label and the count for each of `states`. A state that is missing from `rows` has the
 /// count 0.
-fn counts_by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(String, usize)> {
+fn counts_by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(Labels<1>, usize)> {
     let count = |state: &str| {
         rows.iter()
             .find(|(name, _)| name == state)
@@ -200,6 +183,6 @@ fn counts_by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(String, usiz
     };
     states
         .iter()
-        .map(|state| (format!("state=\"{state}\""), count(state)))
+        .map(|&state| ([("state", state.to_owned())], count(state)))
         .collect()
 }

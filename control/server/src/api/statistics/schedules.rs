@@ -2,9 +2,10 @@
 
 use hearsay_control::model::time::Time;
 use hearsay_control::schedules::Run;
-use hearsay_web::{Problem, gauge};
+use hearsay_web::Problem;
 
 use super::unix_seconds;
+use crate::api::metrics::Metrics;
 use crate::clock::wall_time;
 use crate::schedules::Schedule;
 use crate::service::App;
@@ -44,8 +45,8 @@ impl ScheduleFigures {
     }
 }
 
-/// Appends the gauges of all schedules. The caller must have checked that the account may view all clusters.
-pub(super) async fn add_metrics(app: &App, text: &mut String) -> Result<(), Problem> {
+/// Adds the gauges of all schedules. The caller must have checked that the account may view all clusters.
+pub(super) async fn add_metrics(app: &App, metrics: &mut Metrics) -> Result<(), Problem> {
     let read = |store: &Store| {
         let schedules = store.schedules()?.into_iter();
         schedules
@@ -54,35 +55,34 @@ pub(super) async fn add_metrics(app: &App, text: &mut String) -> Result<(), Prob
     };
     let all: Vec<ScheduleFigures> = app.read_in(ReadKind::List, read).await?;
 
-    // A schedule's name cannot contain a character that needs escaping in a Prometheus label.
     let mut add = |name: &str, about: &str, value: fn(&ScheduleFigures) -> Option<usize>| {
         let values = all
             .iter()
-            .filter_map(|figures| Some((format!("schedule=\"{}\"", figures.schedule.name), value(figures)?)));
-        gauge(text, name, about, values);
+            .filter_map(|figures| Some(([("schedule", figures.schedule.name.clone())], value(figures)?)));
+        metrics.add_gauges(name, about, values);
     };
 
-    add("schedule_paused", "1 if the schedule is paused.", |figures| {
+    add("schedule_paused", "1 if the schedule is paused", |figures| {
         Some(figures.schedule.paused.into())
     });
     add(
         "schedule_next_run_timestamp_seconds",
-        "When the schedule is due next.",
+        "When the schedule is due next",
         |figures| figures.next_due.map(unix_seconds),
     );
     add(
         "schedule_last_run_timestamp_seconds",
-        "When the last finished run ended.",
+        "When the last finished run ended",
         |figures| figures.last_ended.map(|run| unix_seconds(run.ended_at)),
     );
     add(
         "schedule_last_run_successful",
-        "1 if the last finished run succeeded.",
+        "1 if the last finished run succeeded",
         |figures| figures.last_ended.map(|run| run.is_successful.into()),
     );
     add(
         "schedule_last_run_duration_seconds",
-        "How long the last finished run took.",
+        "How long the last finished run took",
         |figures| {
             let run = figures.last_ended?;
             Some(run.ended_at.since(run.started_at).as_secs() as usize)
@@ -91,12 +91,12 @@ pub(super) async fn add_metrics(app: &App, text: &mut String) -> Result<(), Prob
     // A missing series would silence an alert on the age of the last success, just when it is needed.
     add(
         "schedule_last_success_timestamp_seconds",
-        "When the last successful run of the last 90 days ended, or 0.",
+        "When the last successful run of the last 90 days ended, or 0",
         |figures| Some(figures.last_success.map_or(0, unix_seconds)),
     );
     add(
         "schedule_last_skip_timestamp_seconds",
-        "When a due time was last skipped.",
+        "When a due time was last skipped",
         |figures| figures.schedule.progress.last_skip().map(|skip| unix_seconds(skip.at)),
     );
     Ok(())
