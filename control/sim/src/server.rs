@@ -370,7 +370,7 @@ impl Server {
                         DownMessage::Message(ToHost::Welcome(Welcome { log_window, logs })),
                     );
                 }
-                (Some(Requester::Session { link, .. }), Err(Refusal { problem, detail })) => {
+                (Some(Requester::Session { link, .. }), Err(Refusal { problem, detail, .. })) => {
                     context.log(|| format!("server: {detail}"));
                     // `OldAgent` means that the agent's saved state is a copy or an old backup.
                     let reason = if problem == Problem::OldAgent {

@@ -264,6 +264,16 @@ pub struct Refusal {
     pub problem: Problem,
     /// Explanation for people, with the remedy.
     pub detail: String,
+    /// The field of the request that is wrong, if the refusal blames one.
+    pub field: Option<String>,
+}
+
+impl Refusal {
+    /// Returns a refusal that blames no field.
+    #[must_use]
+    pub fn new(problem: Problem, detail: String) -> Self {
+        Self { problem, detail, field: None }
+    }
 }
 
 impl fmt::Display for Refusal {

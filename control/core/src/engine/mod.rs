@@ -335,5 +335,5 @@ impl Engine {
 
 /// Returns a refusal with a message, or with an error and its causes.
 pub(crate) fn refuse(problem: Problem, detail: impl Display) -> Refusal {
-    Refusal { problem, detail: format!("{detail:#}") }
+    Refusal::new(problem, format!("{detail:#}"))
 }

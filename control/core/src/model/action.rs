@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::field::{Blame as _, FieldError};
 use super::step::{MemberRules, Step};
 use super::text;
 #[cfg(feature = "schema")]
@@ -251,17 +252,25 @@ impl Exec {
     fn check(&self) -> Result<()> {
         let Self { command, env_file } = self;
         if command.first().is_none_or(String::is_empty) {
-            bail!("`command` is empty: name a program, such as [\"uname\", \"-r\"]");
+            bail!(FieldError::about(
+                "command",
+                "is empty: name a program, such as [\"uname\", \"-r\"]"
+            ));
         }
 
         command
             .iter()
-            .try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX))?;
+            .try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX).blame("command"))?;
         if command.iter().map(String::len).sum::<usize>() > Action::BYTES_MAX {
-            bail!("`command` is longer than {} bytes", Action::BYTES_MAX);
+            bail!(FieldError::about(
+                "command",
+                format!("is longer than {} bytes", Action::BYTES_MAX)
+            ));
         }
 
-        env_file.as_ref().map_or(Ok(()), |path| check_path("`env_file`", path))
+        env_file
+            .as_ref()
+            .map_or(Ok(()), |path| check_path("`env_file`", path).blame("env_file"))
     }
 }
 

@@ -8,11 +8,12 @@ mod template;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use super::action::{Action, Exec};
 use super::digest::Digest;
+use super::field::{Blame as _, FieldError};
 use super::job::{JobId, NewStage, State};
 use super::options::{HostOptions, is_default};
 use super::select::Select;
@@ -240,18 +241,24 @@ impl NewBatch {
     /// Checks a batch that somebody sent.
     ///
     /// # Errors
-    /// The batch is incomplete or exceeds a limit. The first name in backquotes in the error is the name of the field.
+    /// The batch is incomplete or exceeds a limit. The error is a [`FieldError`] if it blames a field.
     pub fn check(&self) -> Result<()> {
         match (self.count, &self.items, &self.artifact) {
-            (Some(count), None, None) => check_count("`count`", count as usize)?,
+            (Some(count), None, None) => check_count("`count`", count as usize).blame("count")?,
             (None, Some(items), None) => {
-                check_count("`items`", items.len())?;
+                check_count("`items`", items.len()).blame("items")?;
                 for (i, item) in items.iter().enumerate() {
-                    check_item(item).with_context(|| format!("`items[{i}]`"))?;
+                    if let Err(error) = check_item(item) {
+                        let field = format!("items[{i}]");
+                        bail!(FieldError::new(&field, format!("`{field}`: {error:#}")));
+                    }
                 }
             }
             (None, None, Some(_)) => {}
-            _ => bail!("a batch needs exactly one of `count`, `items` and `artifact`"),
+            _ => bail!(FieldError::new(
+                "count",
+                "a batch needs exactly one of `count`, `items` and `artifact`"
+            )),
         }
 
         self.check_command(self.count.is_none())
@@ -264,7 +271,10 @@ impl NewBatch {
 
         let mut variables = self.options.variables().chain(&self.options.secrets);
         if variables.any(|(name, _)| name == ITEM_VARIABLE) {
-            bail!("`env` has {ITEM_VARIABLE}, which the batch sets itself: choose another name");
+            bail!(FieldError::about(
+                "env",
+                format!("has {ITEM_VARIABLE}, which the batch sets itself: choose another name")
+            ));
         }
 
         // The options must stay within their limits even with the longest item in the environment.
@@ -276,13 +286,22 @@ impl NewBatch {
         self.check_length()?;
 
         if self.retries > RETRIES_MAX {
-            bail!("`retries` is {}, and may be at most {RETRIES_MAX}", self.retries);
+            bail!(FieldError::about(
+                "retries",
+                format!("is {}, and may be at most {RETRIES_MAX}", self.retries)
+            ));
         }
         if self.max_failures == Some(0) {
-            bail!("`max_failures` is 0: leave it out, or write 1 to stop at the first failure");
+            bail!(FieldError::about(
+                "max_failures",
+                "is 0: leave it out, or write 1 to stop at the first failure"
+            ));
         }
         if self.timeout.is_some_and(|timeout| timeout.is_zero()) {
-            bail!("`timeout` is 0: leave it out, or give an item some time");
+            bail!(FieldError::about(
+                "timeout",
+                "is 0: leave it out, or give an item some time"
+            ));
         }
         Ok(())
     }
@@ -291,39 +310,51 @@ impl NewBatch {
     fn check_template(&self, has_list: bool) -> Result<()> {
         let template = self.template();
         if template.placeholder.is_empty() {
-            bail!("`placeholder` is empty: write a text that the command has nowhere else, such as @");
+            bail!(FieldError::about(
+                "placeholder",
+                "is empty: write a text that the command has nowhere else, such as @"
+            ));
         }
-        text::check("`placeholder`", template.placeholder, PLACEHOLDER_BYTES_MAX)?;
+        text::check("`placeholder`", template.placeholder, PLACEHOLDER_BYTES_MAX).blame("placeholder")?;
 
         let program = &self.command[0];
         let in_program = template.replacements_in(program).next().map(|(text, _)| text);
         let is_assignment = program.contains('=') && self.options.script.is_none();
         if in_program.is_some() || is_assignment {
-            bail!(
-                "`command` must begin with the name of a program, without `{}` or `=`. To set variables, begin with: \
+            bail!(FieldError::about(
+                "command",
+                format!(
+                    "must begin with the name of a program, without `{}` or `=`. To set variables, begin with: \
                  env NAME=VALUE",
-                text::clean(in_program.unwrap_or(template.placeholder), PLACEHOLDER_BYTES_MAX)
-            );
+                    text::clean(in_program.unwrap_or(template.placeholder), PLACEHOLDER_BYTES_MAX)
+                )
+            ));
         }
 
         if let Some((found, _)) = template
             .all_replacements()
             .find(|&(_, field)| field == Replacement::Unsupported)
         {
-            bail!(
-                "`command` has `{}`, which cannot be expanded: an item is one column, and no Perl code runs. Use \
+            bail!(FieldError::about(
+                "command",
+                format!(
+                    "has `{}`, which cannot be expanded: an item is one column, and no Perl code runs. Use \
                  {{}}, {{.}}, {{/}}, {{//}}, {{/.}}, {{#}} or {{%}}",
-                text::clean(found, PLACEHOLDER_BYTES_MAX)
-            );
+                    text::clean(found, PLACEHOLDER_BYTES_MAX)
+                )
+            ));
         }
 
         // Left as it is, `mv {} {.}.done` would move all files to one name.
         if let Some(found) = template.unexpanded().first().filter(|_| self.placeholder.is_none()) {
-            bail!(
-                "`command` has `{}`, which GNU parallel would replace: add --expand to replace it, or -I '{{}}' to pass \
+            bail!(FieldError::about(
+                "command",
+                format!(
+                    "has `{}`, which GNU parallel would replace: add --expand to replace it, or -I '{{}}' to pass \
                  it on as it is. The API calls them `expand` and `placeholder`",
-                text::clean(found, PLACEHOLDER_BYTES_MAX)
-            );
+                    text::clean(found, PLACEHOLDER_BYTES_MAX)
+                )
+            ));
         }
 
         let mut in_code = shell_code(&self.command).flat_map(|code| template.replacements_in(code));
@@ -334,9 +365,11 @@ impl NewBatch {
                     Replacement::Item => format!("write \"${ITEM_VARIABLE}\" there"),
                     _ => format!("pass it as an argument, as in sh -c 'echo \"$1\"' sh {found}"),
                 };
-                Err(anyhow!(
-                    "`command` has `{found}` in shell code, where an item could run as a command: {remedy}"
-                ))
+                Err(FieldError::about(
+                    "command",
+                    format!("has `{found}` in shell code, where an item could run as a command: {remedy}"),
+                )
+                .into())
             }
         }
     }
@@ -351,10 +384,13 @@ impl NewBatch {
         let length: usize = template.fill("", 0, 0).iter().map(String::len).sum();
 
         if prefix + length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {
-            bail!(
-                "`command` could exceed {} bytes with an item: shorten it, or use `{{}}` less often",
-                Action::BYTES_MAX
-            );
+            bail!(FieldError::about(
+                "command",
+                format!(
+                    "could exceed {} bytes with an item: shorten it, or use `{{}}` less often",
+                    Action::BYTES_MAX
+                )
+            ));
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::{Map, Value};
 
 use super::action::Action;
+use super::field::{Blame as _, FieldError};
 use super::{secret, text};
 #[cfg(feature = "schema")]
 use crate::schema::retain_fields;
@@ -151,17 +152,23 @@ impl HostOptions {
             action.name() == option_action
         };
         if let Some(name) = self.names().into_iter().find(|name| !applies(name)) {
-            bail!("`{}` has no option `{name}`: remove it", action.name());
+            bail!(FieldError::about(
+                action.name(),
+                format!("has no option `{name}`: remove it")
+            ));
         }
 
         let is_account = |name: &str| {
             (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
         };
         if let Some(user) = self.user.as_ref().filter(|user| !is_account(user)) {
-            bail!(
-                "`user` is {:?}: write the name or number of a user",
-                text::clean(user, NAME_BYTES_MAX)
-            );
+            bail!(FieldError::about(
+                "user",
+                format!(
+                    "is {:?}: write the name or number of a user",
+                    text::clean(user, NAME_BYTES_MAX)
+                )
+            ));
         }
 
         let is_owner = |owner: &str| match owner.split_once(':') {
@@ -169,27 +176,33 @@ impl HostOptions {
             None => is_account(owner),
         };
         if let Some(owner) = self.owner.as_ref().filter(|owner| !is_owner(owner)) {
-            bail!(
-                "`owner` is {:?}: write USER, USER:GROUP or :GROUP",
-                text::clean(owner, NAME_BYTES_MAX)
-            );
+            bail!(FieldError::about(
+                "owner",
+                format!(
+                    "is {:?}: write USER, USER:GROUP or :GROUP",
+                    text::clean(owner, NAME_BYTES_MAX)
+                )
+            ));
         }
 
         if let Some(cwd) = &self.cwd {
-            text::check("`cwd`", cwd, PATH_BYTES_MAX)?;
+            text::check("`cwd`", cwd, PATH_BYTES_MAX).blame("cwd")?;
             ensure!(
                 cwd.starts_with('/'),
-                "`cwd` is {cwd:?}: write an absolute path, such as /srv/app"
+                FieldError::about("cwd", format!("is {cwd:?}: write an absolute path, such as /srv/app"))
             );
         }
 
         if let Some(script) = &self.script {
-            text::check("`script`", script, Action::BYTES_MAX)?;
+            text::check("`script`", script, Action::BYTES_MAX).blame("script")?;
         }
 
         let length = self.stdin.as_ref().map_or(0, Vec::len);
         if length > Action::BYTES_MAX {
-            bail!("`stdin` has {length} bytes, and may have {}", Action::BYTES_MAX);
+            bail!(FieldError::about(
+                "stdin",
+                format!("has {length} bytes, and may have {}", Action::BYTES_MAX)
+            ));
         }
         self.check_env()
     }
@@ -199,7 +212,10 @@ impl HostOptions {
             secret::check_reference(variable, secret_name)?;
             if self.variables().any(|(name, _)| name == variable) {
                 let shown = text::clean(variable, text::NAME_MAX);
-                bail!("{shown} is in `secrets`, and also has a value: remove one");
+                bail!(FieldError::new(
+                    "secrets",
+                    format!("{shown} is in `secrets`, and also has a value: remove one")
+                ));
             }
         }
 
@@ -214,14 +230,23 @@ impl HostOptions {
             let shown = text::clean(name, text::NAME_MAX);
             ensure!(
                 is_name,
-                "`{key}` has the name {shown:?}: use letters, digits and `_`, with no digit first"
+                FieldError::about(
+                    key,
+                    format!("has the name {shown:?}: use letters, digits and `_`, with no digit first")
+                )
             );
 
             if ["HEARSAY_HOST", "HEARSAY_INDEX", "HEARSAY_COUNT", "HEARSAY_TASK"].contains(&name.as_str()) {
-                bail!("`{key}` has {name}, which the host sets itself: choose another name");
+                bail!(FieldError::about(
+                    key,
+                    format!("has {name}, which the host sets itself: choose another name")
+                ));
             }
             if self.env.contains_key(name) && self.secret_env.contains_key(name) {
-                bail!("{shown} is in `env` and in `secret_env`: remove one");
+                bail!(FieldError::new(
+                    "env",
+                    format!("{shown} is in `env` and in `secret_env`: remove one")
+                ));
             }
             text::check(&format!("the value of {shown}"), value, Action::BYTES_MAX)?;
         }
@@ -233,10 +258,12 @@ impl HostOptions {
         // Linux limits each `NAME=value` to 128 KiB, with its terminator.
         let total_bytes: usize = self.variables().map(|(name, value)| name.len() + value.len() + 2).sum();
         if total_bytes > Action::BYTES_MAX {
-            bail!(
-                "the variables and secrets of the command have more than {} bytes together: put some into an `env_file`",
+            let message = format!(
+                "the variables and secrets of the command have more than {} bytes together: put some into an \
+                 `env_file`",
                 Action::BYTES_MAX
             );
+            bail!(FieldError::new("env_file", message));
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
 use super::duration;
+use super::field::FieldError;
 use super::job::JobId;
 use super::release::{Kind, Release, check_units, check_word};
 use super::report::Staleness;
@@ -117,10 +118,10 @@ impl Choice {
             ("exclude", &self.exclude, "._+-"),
         ] {
             if list.len() > PATTERNS_MAX {
-                bail!(
-                    "`{field}` has {} names, and may have {PATTERNS_MAX}: use `*`",
-                    list.len()
-                );
+                bail!(FieldError::about(
+                    field,
+                    format!("has {} names, and may have {PATTERNS_MAX}: use `*`", list.len())
+                ));
             }
 
             for pattern in list {
@@ -133,13 +134,19 @@ impl Choice {
                 }
 
                 if name.contains(':') || version.is_empty() || version.contains('=') {
-                    bail!("`{field}` has {pattern:?}: write NAME or NAME=VERSION, without an architecture");
+                    bail!(FieldError::about(
+                        field,
+                        format!("has {pattern:?}: write NAME or NAME=VERSION, without an architecture")
+                    ));
                 }
             }
         }
 
         if let Some((name, version)) = self.pinned().next().filter(|_| self.like.is_some()) {
-            bail!("`packages` has {name}={version}, and `like` chooses the versions: write only the name");
+            bail!(FieldError::about(
+                "packages",
+                format!("has {name}={version}, and `like` chooses the versions: write only the name")
+            ));
         }
         // The server has taken these from the reports of hosts, and other hosts pass them to their package manager.
         for (name, version) in self.tested.values().flatten() {

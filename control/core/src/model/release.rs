@@ -4,10 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
+use super::field::{Blame as _, FieldError};
 use super::patch::{self, Choice, RebootRule};
 use super::version::is_newer;
 use super::{duration, text};
@@ -337,12 +338,15 @@ impl Release {
     /// option, or lead out of a folder.
     ///
     /// # Errors
-    /// A field is invalid. The error names that field.
+    /// A field is invalid. The error is a [`FieldError`].
     pub fn check(&self) -> Result<()> {
         if !self.is_patch() {
             check_name(&self.name)?;
         } else if self.name != patch::NAME || !self.services.is_empty() {
-            bail!("`kind` is patch, which is no component: use `hearsay patch apply`");
+            bail!(FieldError::about(
+                "kind",
+                "is patch, which is no component: use `hearsay patch apply`"
+            ));
         }
         check_word("version", &self.version, "._+-~:^", VERSION_BYTES_MAX)?;
         if let Some(image) = &self.image {
@@ -354,27 +358,33 @@ impl Release {
         check_units("services", &self.services)?;
 
         if self.previous_files().count() > PREVIOUS_FILES_MAX {
-            bail!(
-                "`previous` has {} files, and may have {PREVIOUS_FILES_MAX}",
-                self.previous_files().count()
-            );
+            bail!(FieldError::about(
+                "previous",
+                format!(
+                    "has {} files, and may have {PREVIOUS_FILES_MAX}",
+                    self.previous_files().count()
+                )
+            ));
         }
         if let Some(choice) = &self.patch {
             choice.check()?;
         }
         self.check_folder()?;
         if self.skip_newer && !self.no_downgrade {
-            bail!("`skip_newer` needs `no_downgrade`: set that too");
+            bail!(FieldError::about("skip_newer", "needs `no_downgrade`: set that too"));
         }
 
         if let Some(check) = &self.check {
-            text::check("`check`", check, CHECK_BYTES_MAX)?;
+            text::check("`check`", check, CHECK_BYTES_MAX).blame("check")?;
             if check.trim().is_empty() {
-                bail!("`check` is empty, so it would always pass: write a command, or leave it out");
+                bail!(FieldError::about(
+                    "check",
+                    "is empty, so it would always pass: write a command, or leave it out"
+                ));
             }
         }
 
-        text::check("`arguments`", &self.arguments.join(" "), ARGUMENTS_BYTES_MAX)?;
+        text::check("`arguments`", &self.arguments.join(" "), ARGUMENTS_BYTES_MAX).blame("arguments")?;
         self.check_times()?;
         self.check_kind()
     }
@@ -388,21 +398,25 @@ impl Release {
                 ("keep_owners", self.keep_owners == Some(true)),
             ];
             return match options.iter().find(|(_, is_set)| *is_set) {
-                Some((field, _)) => Err(anyhow!("`{field}` needs `into`: remove it")),
+                Some((field, _)) => Err(FieldError::about(field, "needs `into`: remove it").into()),
                 None => Ok(()),
             };
         };
         check_shared_paths(&self.shared)?;
 
-        text::check("`into`", folder, FOLDER_PATH_BYTES_MAX)?;
+        text::check("`into`", folder, FOLDER_PATH_BYTES_MAX).blame("into")?;
         let is_plain = |part: &str| !matches!(part, "." | "..") && !part.contains(char::is_control);
         if folder.starts_with('/') && !folder.trim_matches('/').is_empty() && folder.split('/').all(is_plain) {
             return Ok(());
         }
-        Err(anyhow!(
-            "`into` is {folder:?}: use an absolute path without `..`, such as /opt/{}",
-            self.name
-        ))
+        Err(FieldError::about(
+            "into",
+            format!(
+                "is {folder:?}: use an absolute path without `..`, such as /opt/{}",
+                self.name
+            ),
+        )
+        .into())
     }
 
     fn check_times(&self) -> Result<()> {
@@ -414,10 +428,13 @@ impl Release {
         ];
         for (field, time) in times {
             if time > DURATION_MAX {
-                bail!("`{field}` is {}, and may be 1d", duration::format(time));
+                bail!(FieldError::about(
+                    field,
+                    format!("is {}, and may be 1d", duration::format(time))
+                ));
             }
             if time.is_zero() && matches!(field, "every" | "timeout") {
-                bail!("`{field}` is 0: use 1s or more");
+                bail!(FieldError::about(field, "is 0: use 1s or more"));
             }
         }
         Ok(())
@@ -467,9 +484,12 @@ impl Release {
         let kind = self.kind.name();
         for (field, is_set) in fields {
             match (is_set, needed == Some(field)) {
-                (false, true) => bail!("the kind {kind} needs `{field}`"),
+                (false, true) => bail!(FieldError::new(field, format!("the kind {kind} needs `{field}`"))),
                 (true, false) if !allowed.contains(&field) => {
-                    bail!("the kind {kind} has no `{field}`: remove it");
+                    bail!(FieldError::new(
+                        field,
+                        format!("the kind {kind} has no `{field}`: remove it")
+                    ));
                 }
                 _ => {}
             }
@@ -497,20 +517,29 @@ pub fn check_folder_name(name: &str) -> Result<()> {
 /// Checks that the shared paths stay within a release, and that none contains another.
 fn check_shared_paths(paths: &[String]) -> Result<()> {
     if paths.len() > SHARED_PATHS_MAX {
-        bail!("`shared` has {} paths, and may have {SHARED_PATHS_MAX}", paths.len());
+        bail!(FieldError::about(
+            "shared",
+            format!("has {} paths, and may have {SHARED_PATHS_MAX}", paths.len())
+        ));
     }
 
     for (index, path) in paths.iter().enumerate() {
-        text::check("`shared`", path, FOLDER_PATH_BYTES_MAX)?;
+        text::check("`shared`", path, FOLDER_PATH_BYTES_MAX).blame("shared")?;
         let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
         ensure!(
             path.strip_suffix('/').unwrap_or(path).split('/').all(is_plain),
-            "`shared` has {path:?}: use a path within the release without `.` and `..`, such as var/log"
+            FieldError::about(
+                "shared",
+                format!("has {path:?}: use a path within the release without `.` and `..`, such as var/log")
+            )
         );
 
         let overlaps = |other: &&String| Path::new(path).starts_with(other) || Path::new(other).starts_with(path);
         if let Some(other) = paths[..index].iter().find(overlaps) {
-            bail!("`shared` has {other:?} and {path:?}, which overlap: keep one");
+            bail!(FieldError::about(
+                "shared",
+                format!("has {other:?} and {path:?}, which overlap: keep one")
+            ));
         }
     }
     Ok(())
@@ -526,7 +555,10 @@ pub(super) fn title(name: &str, version: &str) -> String {
 
 pub(super) fn check_units(field: &str, units: &[String]) -> Result<()> {
     if units.len() > SERVICES_MAX {
-        bail!("`{field}` has {} units, and may have {SERVICES_MAX}", units.len());
+        bail!(FieldError::about(
+            field,
+            format!("has {} units, and may have {SERVICES_MAX}", units.len())
+        ));
     }
     units
         .iter()
@@ -546,7 +578,9 @@ pub(super) fn check_word(field: &str, word: &str, punctuation: &str, max: usize)
     }
 
     let shown = text::clean(word, max);
-    Err(anyhow!(
-        "`{field}` is {shown:?}: use up to {max} letters, digits and `{punctuation}`, with a letter or digit first"
-    ))
+    Err(FieldError::about(
+        field,
+        format!("is {shown:?}: use up to {max} letters, digits and `{punctuation}`, with a letter or digit first"),
+    )
+    .into())
 }

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 
 use super::account::ALL;
+use super::field::FieldError;
 use super::text;
 
 /// The maximum length of a secret's value, in bytes. It is half of the limit on all variables of a command.
@@ -82,10 +83,14 @@ pub fn check_value(value: &str) -> Result<()> {
 /// Checks that a reference names a secret. The error does not quote the text, which may be a value by mistake.
 pub(crate) fn check_reference(variable: &str, name: &str) -> Result<()> {
     text::check_name("the secret", name).map_err(|_| {
-        anyhow!(
-            "`secrets` needs the name of a secret for {}, not a value: `hearsay secret ls` lists the names",
-            text::clean(variable, text::NAME_MAX)
+        FieldError::about(
+            "secrets",
+            format!(
+                "needs the name of a secret for {}, not a value: `hearsay secret ls` lists the names",
+                text::clean(variable, text::NAME_MAX)
+            ),
         )
+        .into()
     })
 }
 

@@ -21,10 +21,10 @@ pub(crate) enum BatchMessage {
 }
 
 pub(crate) fn no_batch(id: BatchId) -> Refusal {
-    Refusal {
-        problem: Problem::Missing,
-        detail: format!("there is no batch {id}: `hearsay batch ls` lists them"),
-    }
+    Refusal::new(
+        Problem::Missing,
+        format!("there is no batch {id}: `hearsay batch ls` lists them"),
+    )
 }
 
 impl Driver {
@@ -73,6 +73,6 @@ impl Driver {
         Ok(self
             .store
             .batch_of_job(job)?
-            .map(|batch| Refusal { problem: Problem::Conflict, detail: detail(batch) }))
+            .map(|batch| Refusal::new(Problem::Conflict, detail(batch))))
     }
 }

@@ -17,7 +17,7 @@ impl Driver {
         let key_hash = secret::hash(&key);
         if key.len() < secret::LENGTH_MIN {
             let detail = format!("the key of {name} is too short: reinstall its agent");
-            let _ = reply.send(Err(Refusal { problem: Problem::Invalid, detail }));
+            let _ = reply.send(Err(Refusal::new(Problem::Invalid, detail)));
             return Ok(());
         }
 
@@ -37,17 +37,14 @@ impl Driver {
         }) = token
         else {
             let detail = "the join token is unknown, used up, too old, or from before a restore: make a new one with `hearsay host add`";
-            let _ = reply.send(Err(Refusal {
-                problem: Problem::Missing,
-                detail: detail.to_owned(),
-            }));
+            let _ = reply.send(Err(Refusal::new(Problem::Missing, detail.to_owned())));
             return Ok(());
         };
 
         if let Some(host) = host.as_ref().filter(|&host| *host != name) {
             let detail =
                 format!("the join token is for {host}, and not for {name}: name the host so, or make another token");
-            let _ = reply.send(Err(Refusal { problem: Problem::Invalid, detail }));
+            let _ = reply.send(Err(Refusal::new(Problem::Invalid, detail)));
             return Ok(());
         }
 

@@ -106,7 +106,7 @@ pub(crate) struct SessionId {
 
 /// Converts a refusal into the gRPC status that an agent receives.
 pub(crate) fn refusal_to_status(refusal: Refusal) -> Status {
-    let Refusal { problem, detail } = refusal;
+    let Refusal { problem, detail, .. } = refusal;
     match problem {
         Problem::Invalid => Status::invalid_argument(detail),
         Problem::Missing => Status::not_found(detail),

@@ -334,7 +334,7 @@ impl Driver {
             }
             (Some(newer), _) => {
                 let detail = format!("job {id} was retried as job {newer} already: look at that one, or retry it");
-                Refusal { problem: Problem::Conflict, detail }
+                Refusal::new(Problem::Conflict, detail)
             }
             (None, None) => unknown_job(id),
         };

@@ -29,7 +29,7 @@ impl Driver {
         self.flush();
         if self.store.secret(&name)?.map(|row| row.clusters) != checked_clusters {
             let detail = format!("the secret {name} has just been changed by another request: look at it, and retry");
-            let _ = reply.send(Err(Refusal { problem: Problem::Conflict, detail }));
+            let _ = reply.send(Err(Refusal::new(Problem::Conflict, detail)));
             return Ok(());
         }
 

@@ -8,10 +8,10 @@ use super::{Driver, Reply, WaitingCaller};
 use crate::store;
 
 pub(crate) fn no_such_update(id: JobId) -> Refusal {
-    Refusal {
-        problem: Problem::Missing,
-        detail: format!("there is no update {id}: `hearsay update ls` lists them"),
-    }
+    Refusal::new(
+        Problem::Missing,
+        format!("there is no update {id}: `hearsay update ls` lists them"),
+    )
 }
 
 impl Driver {

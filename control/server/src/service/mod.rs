@@ -34,6 +34,7 @@ use std::time::Instant;
 
 use gossip_node::reply::wait_for_reply;
 use hearsay_control::engine::{Problem as RefusalKind, Refusal};
+use hearsay_control::model::field::FieldError;
 use hearsay_web::Problem;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -146,12 +147,12 @@ fn database_error(error: impl std::fmt::Display) -> Problem {
 
 /// Converts an error of the check of a release or a batch into a response with status 400, which points to the field
 /// that is wrong.
-pub(crate) fn check_error_to_problem(error: &str) -> Problem {
-    let field = hearsay_control::model::field::of_check_error(error).unwrap_or_default();
-    Problem::new(400, "not valid", error).at(field)
+pub(crate) fn check_error_to_problem(error: &anyhow::Error) -> Problem {
+    let field = FieldError::field_of(error).unwrap_or_default();
+    Problem::new(400, "not valid", format_args!("{error:#}")).at(field)
 }
 
-/// Converts a refusal by the driver into an error response.
+/// Converts a refusal into an error response.
 pub(crate) fn refusal_to_problem(refusal: Refusal) -> Problem {
     let (status, title) = match refusal.problem {
         RefusalKind::Invalid => (400, "not valid"),
@@ -159,7 +160,9 @@ pub(crate) fn refusal_to_problem(refusal: Refusal) -> Problem {
         RefusalKind::Conflict | RefusalKind::OldAgent => (409, "conflict"),
         RefusalKind::Full => (429, "too many tasks"),
     };
-    Problem::new(status, title, refusal.detail)
+    let mut problem = Problem::new(status, title, refusal.detail);
+    problem.field = refusal.field;
+    problem
 }
 
 /// Returns the number of elements in a list, given the request's `limit`.

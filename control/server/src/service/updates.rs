@@ -205,10 +205,7 @@ impl App {
         let former_hash = hash_of(&update.clone().with_former_defaults());
 
         self.restrict_to_operable(&account, vec![&mut update.on]).await?;
-        update
-            .release
-            .check()
-            .map_err(|error| check_error_to_problem(&format!("{error:#}")))?;
+        update.release.check().map_err(|error| check_error_to_problem(&error))?;
 
         let earlier = self.earlier_request(&account, key.as_ref()).await?;
         if let (Some((_, hash)), Some((_, earlier_hash))) = (&mut key, &earlier)

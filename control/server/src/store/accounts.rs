@@ -220,7 +220,7 @@ impl Store {
 
     /// Returns the reason why a change is impossible. With `None`, the change cannot make the transaction fail.
     pub(crate) fn refuse_access_change(&self, change: &AccessChange) -> Result<Option<Refusal>> {
-        let refuse = |problem, detail| Ok(Some(Refusal { problem, detail }));
+        let refuse = |problem, detail| Ok(Some(Refusal::new(problem, detail)));
         let missing = |name: &str| {
             let detail = format!("there is no account {name}: `hearsay account ls` lists the accounts");
             refuse(Problem::Missing, detail)
@@ -304,7 +304,7 @@ fn describe_remaining_role(name: &str, role: Role, cluster: &str) -> String {
 
 fn refuse_last_admin(name: &str) -> Result<Option<Refusal>> {
     let detail = format!("{name} is the last admin of all clusters with a password: make another one first");
-    Ok(Some(Refusal { problem: Problem::Conflict, detail }))
+    Ok(Some(Refusal::new(Problem::Conflict, detail)))
 }
 
 impl AccessChange {

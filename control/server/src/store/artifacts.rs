@@ -147,13 +147,13 @@ impl Store {
         };
         if let Some(holder) = self.artifact_holder(sha256)? {
             let detail = format!("{holder} uses the artifact {sha256}, which stays for as long as that exists");
-            return Ok(Some(Refusal { problem: Problem::Conflict, detail }));
+            return Ok(Some(Refusal::new(Problem::Conflict, detail)));
         }
 
         let sql = "SELECT id FROM job JOIN artifact_use ON job_id = id WHERE sha256 = ?1 AND ended_at IS NULL LIMIT 1";
         let job: Option<JobId> = self.query_one(sql, params![sha256.as_str()], |row| read_u64(row, 0))?;
         let detail = |job| format!("job {job} uses the artifact {sha256}: wait for its end, or cancel it");
-        Ok(job.map(|job| Refusal { problem: Problem::Conflict, detail: detail(job) }))
+        Ok(job.map(|job| Refusal::new(Problem::Conflict, detail(job))))
     }
 
     /// Returns whether a running task of a host uses an artifact.

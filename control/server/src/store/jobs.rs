@@ -61,10 +61,10 @@ pub(super) fn state_in_any_case<'de, D: Deserializer<'de>>(
 
 /// Returns the refusal of a request that names an unknown job.
 pub(crate) fn unknown_job(id: JobId) -> Refusal {
-    Refusal {
-        problem: Problem::Missing,
-        detail: format!("there is no job {id}: `hearsay job ls` lists the jobs"),
-    }
+    Refusal::new(
+        Problem::Missing,
+        format!("there is no job {id}: `hearsay job ls` lists the jobs"),
+    )
 }
 
 impl Store {

@@ -31,7 +31,7 @@ pub(super) fn erase_job(database: &Database, job: JobId) -> Result<()> {
 impl Store {
     /// Returns the reason why a job cannot be removed now, or `None` if it can.
     pub(crate) fn removal_refusal(&self, id: JobId) -> Result<Option<Refusal>> {
-        let conflict = |detail| Ok(Some(Refusal { problem: Problem::Conflict, detail }));
+        let conflict = |detail| Ok(Some(Refusal::new(Problem::Conflict, detail)));
         let sql = "SELECT ended_at FROM job WHERE id = ?1 AND is_removed = 0";
         match self.query_one(sql, params![sql_int(id)], |row| row.get::<Option<i64>>(0))? {
             None => return Ok(Some(unknown_job(id))),

@@ -92,7 +92,7 @@ impl StoredWebhook<Webhook> {
 /// Returns the refusal of a request that names an unknown webhook.
 pub(crate) fn unknown_webhook(name: &str) -> Refusal {
     let detail = format!("there is no webhook {name}: `hearsay webhook ls` lists them");
-    Refusal { problem: Problem::Missing, detail }
+    Refusal::new(Problem::Missing, detail)
 }
 
 /// Returns the refusal of a request that names a message which was not set aside.
@@ -100,7 +100,7 @@ pub(crate) fn unknown_message(webhook: &str, event: u64) -> Refusal {
     let detail = format!(
         "{webhook} has set aside no message about event {event}: `hearsay webhook refused {webhook}` lists them"
     );
-    Refusal { problem: Problem::Missing, detail }
+    Refusal::new(Problem::Missing, detail)
 }
 
 pub(super) fn write(database: &Database, change: &WebhookChange) -> Result<()> {
@@ -220,7 +220,7 @@ impl Store {
                 if self.webhook(&known.name)?.as_ref() != Some(&*known) =>
             {
                 let detail = format!("the webhook {} has changed meanwhile", known.name);
-                Err(Refusal { problem: Problem::Conflict, detail })
+                Err(Refusal::new(Problem::Conflict, detail))
             }
             WebhookChangeRequest::Disable(known, reason) => {
                 Ok(WebhookChange::Disable(Box::new(known.disable(now, reason))))
@@ -239,7 +239,7 @@ impl Store {
     }
 
     fn check_new_webhook(&self, new: Box<Webhook>) -> CheckedChange {
-        let conflict = |detail| Ok(Err(Refusal { problem: Problem::Conflict, detail }));
+        let conflict = |detail| Ok(Err(Refusal::new(Problem::Conflict, detail)));
         if self.has_webhook(&new.name)? {
             let name = &new.name;
             return conflict(format!(
@@ -265,10 +265,7 @@ impl Store {
         let new = match old.clone().apply_edit(edit, now) {
             Ok(new) => new,
             Err(detail) => {
-                return Ok(Err(Refusal {
-                    problem: Problem::Invalid,
-                    detail: format!("{detail:#}"),
-                }));
+                return Ok(Err(Refusal::new(Problem::Invalid, format!("{detail:#}"))));
             }
         };
 
@@ -284,7 +281,7 @@ impl Store {
         for name in names {
             if self.schedule(name)?.is_none() {
                 let detail = format!("there is no schedule {name}: `hearsay schedule ls` lists them");
-                return Ok(Some(Refusal { problem: Problem::Invalid, detail }));
+                return Ok(Some(Refusal::new(Problem::Invalid, detail)));
             }
         }
         Ok(None)

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Ticket;
 use crate::model::digest::Digest;
+use crate::model::field::FieldError;
 use crate::model::{duration, text};
 #[cfg(feature = "schema")]
 use crate::schema::{DurationText, omit_none, plain_enum};
@@ -185,11 +186,14 @@ impl Manner {
     pub(crate) fn check(&self) -> Result<()> {
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
             if time > DURATION_MAX {
-                bail!("`{field}` is {}, and may be 1d", duration::format(time));
+                bail!(FieldError::about(
+                    field,
+                    format!("is {}, and may be 1d", duration::format(time))
+                ));
             }
         }
         if self.timeout.is_zero() {
-            Err(anyhow!("`timeout` is 0: use 1s or more"))
+            Err(FieldError::about("timeout", "is 0: use 1s or more").into())
         } else {
             Ok(())
         }

@@ -1,12 +1,12 @@
 //! Validates the requests `stop --on` and `start --on`, and keeps other requests from starting a member that is down
 //! for repairs.
 //!
-//! A member is *kept down* from `stop --on` until `start --on`, and all other operations leave it out. An error is a
-//! message for the user, and begins with the request's field that is wrong.
+//! A member is *kept down* from `stop --on` until `start --on`, and all other operations leave it out.
 
 use anyhow::{Result, bail};
 
 use super::membership::MembershipEdit;
+use crate::model::field::FieldError;
 use crate::services::{Kind, Member, Wanted};
 
 impl MembershipEdit<'_> {
@@ -17,9 +17,12 @@ impl MembershipEdit<'_> {
         let name = &self.service.name;
 
         if let Some(Member { host, .. }) = self.named_members().find(|member| member.joining) {
-            bail!(
-                "`on`: {host} has not joined {name} yet: repeat `hearsay service grow`, or take it out with `shrink`"
-            );
+            bail!(FieldError::new(
+                "on",
+                format!(
+                    "{host} has not joined {name} yet: repeat `hearsay service grow`, or take it out with `shrink`"
+                )
+            ));
         }
         if kind == Kind::Stop {
             return Ok(());
@@ -28,7 +31,10 @@ impl MembershipEdit<'_> {
         // A service that runs has no member that is down without being kept down.
         let is_left_stopped = |member: &Member| !member.kept_down && !self.named_ids.contains(&member.id);
         if self.service.wanted == Wanted::Stopped && self.roster.members.iter().any(is_left_stopped) {
-            bail!("`on`: all of {name} is stopped: run `hearsay service start {name}` first, or name all its hosts");
+            bail!(FieldError::new(
+                "on",
+                format!("all of {name} is stopped: run `hearsay service start {name}` first, or name all its hosts")
+            ));
         }
 
         for member in &mut self.roster.members {
@@ -57,7 +63,10 @@ impl MembershipEdit<'_> {
         };
         if let Some(Member { host, .. }) = blocking {
             let name = &self.service.name;
-            bail!("`{field}`: {host} is kept down: start it with `hearsay service start {name} --on {host}`");
+            bail!(FieldError::new(
+                field,
+                format!("{host} is kept down: start it with `hearsay service start {name} --on {host}`")
+            ));
         }
 
         self.named_ids

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, anyhow, bail};
 
+use crate::model::field::{Blame as _, FieldError};
 use crate::model::host::Host;
 use crate::model::select::Select;
 use crate::services::stack::{Manifest, Role};
@@ -31,7 +32,7 @@ impl Placement {
     pub(super) fn initial_members(&self, manifest: &Manifest, hosts: &[Host]) -> Result<(String, Vec<Member>)> {
         let mut chosen = self.hosts_by_role(manifest, hosts)?;
         if let Some(on) = &self.on {
-            let mut free_hosts = on.choose(hosts.iter()).context("`on`")?;
+            let mut free_hosts = on.choose(hosts.iter()).blame("on")?;
             let unfilled_roles: Vec<&Role> = manifest
                 .roles
                 .iter()
@@ -53,7 +54,10 @@ impl Placement {
                 .filter(|role| !chosen.contains_key(&role.name))
                 .collect();
             if remaining_roles.is_empty() && !free_hosts.is_empty() {
-                bail!("`on`: no role is left for {}: leave them out", free_hosts.join(", "));
+                bail!(FieldError::new(
+                    "on",
+                    format!("no role is left for {}: leave them out", free_hosts.join(", "))
+                ));
             }
             chosen.extend(
                 remaining_roles
@@ -77,11 +81,12 @@ impl Placement {
             .collect();
         match Vec::from_iter(clusters).as_slice() {
             [cluster] => Ok(((*cluster).to_owned(), members)),
-            [] => Err(anyhow!("`on` is missing: name the hosts with --on or --role")),
-            several => Err(anyhow!(
-                "`cluster`: the hosts are in {}: choose one with --cluster",
-                several.join(" and ")
-            )),
+            [] => Err(FieldError::about("on", "is missing: name the hosts with --on or --role").into()),
+            several => Err(FieldError::new(
+                "cluster",
+                format!("the hosts are in {}: choose one with --cluster", several.join(" and ")),
+            )
+            .into()),
         }
     }
 
@@ -89,9 +94,12 @@ impl Placement {
     /// or declined it. The copy goes to the service's first host without that other role, if there is one.
     fn place_rescuers(&self, manifest: &Manifest, chosen: &mut HostsByRole) -> Result<()> {
         for name in &self.without {
-            let role = manifest.role(name).context("`without`")?;
+            let role = manifest.role(name).blame("without")?;
             if !role.optional || chosen.contains_key(name) {
-                bail!("`without`: {name} is no optional role, or has hosts: leave it out");
+                bail!(FieldError::new(
+                    "without",
+                    format!("{name} is no optional role, or has hosts: leave it out")
+                ));
             }
         }
 
@@ -111,8 +119,8 @@ impl Placement {
     /// is not valid for `hosts`.
     pub(super) fn hosts_by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<HostsByRole> {
         let choose = |(role, on): (&String, &Select)| {
-            manifest.role(role).context("`roles`")?;
-            let names = on.choose(hosts.iter()).with_context(|| format!("`roles`: {role}"))?;
+            manifest.role(role).blame("roles")?;
+            let names = on.choose(hosts.iter()).with_context(|| role.clone()).blame("roles")?;
             Ok((role.clone(), names))
         };
         self.roles.iter().map(choose).collect()
@@ -174,10 +182,16 @@ impl Roster {
                 if let Some(Member { host, role: present_role, .. }) =
                     members_on_host().find(|member| member.folder() == role)
                 {
-                    bail!("`{field}`: the {present_role} on {host} began as {role} there: choose another host");
+                    bail!(FieldError::new(
+                        field,
+                        format!("the {present_role} on {host} began as {role} there: choose another host")
+                    ));
                 }
                 if self.members.len() == MEMBERS_MAX {
-                    bail!("`{field}`: a service may have {MEMBERS_MAX} members: split it");
+                    bail!(FieldError::new(
+                        field,
+                        format!("a service may have {MEMBERS_MAX} members: split it")
+                    ));
                 }
 
                 let address = member_address(host)?;
@@ -245,7 +259,7 @@ impl Roster {
 /// `max`.
 pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<()> {
     for member in members {
-        manifest.role(&member.role).context("`stack`")?;
+        manifest.role(&member.role).blame("stack")?;
     }
 
     for Role { name, min, max, .. } in &manifest.roles {
@@ -255,7 +269,10 @@ pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<()>
             Some(max) if count > *max => format!("at most {max}"),
             _ => continue,
         };
-        bail!("`roles`: {name} has {count} hosts, and needs {limit}: name them with --role {name}=HOSTS");
+        bail!(FieldError::new(
+            "roles",
+            format!("{name} has {count} hosts, and needs {limit}: name them with --role {name}=HOSTS")
+        ));
     }
 
     Ok(())

@@ -1,15 +1,15 @@
 //! Validates the requests that name members of an existing service, and applies them to its list of members. These
 //! requests are `grow`, `shrink`, `replace`, `promote` and `restart`.
 //!
-//! The result is only a draft of the operation: nothing here contacts a host. An error is a message for the user, and
-//! usually begins with the request's field that is wrong, in the format that [`crate::model::field`] reads.
+//! The result is only a draft of the operation: nothing here contacts a host. Most errors are a [`FieldError`].
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, bail};
 
 use super::Request;
 use super::members::{HostsByRole, Roster};
+use crate::model::field::{Blame as _, FieldError};
 use crate::model::host::Host;
 use crate::model::text;
 use crate::model::time::Time;
@@ -60,10 +60,14 @@ impl<'a> MembershipEdit<'a> {
         let service = &self.service.name;
         let upgrade_hint =
             format!(". A later version may: see `hearsay service set {service} --stack {name} --dry-run`");
-        anyhow!(
-            "`{field}`: in {name} {version}, {what}{}",
-            if *format < Some(2) { &upgrade_hint } else { "" }
+        FieldError::new(
+            field,
+            format!(
+                "in {name} {version}, {what}{}",
+                if *format < Some(2) { &upgrade_hint } else { "" }
+            ),
         )
+        .into()
     }
 
     /// Adds the chosen members, and marks the new ones as joining. Fails if one of their roles cannot grow. Errors
@@ -71,7 +75,10 @@ impl<'a> MembershipEdit<'a> {
     fn grow(&mut self, field: &str, chosen: &HostsByRole) -> Result<()> {
         let manifest = self.manifest();
         if chosen.is_empty() {
-            bail!("`roles` is missing: name the new members with --role ROLE=HOSTS");
+            bail!(FieldError::about(
+                "roles",
+                "is missing: name the new members with --role ROLE=HOSTS"
+            ));
         }
         if let Some(role) = manifest
             .roles
@@ -95,7 +102,7 @@ impl<'a> MembershipEdit<'a> {
         let placement = &self.request.placement;
         let members = &self.roster.members;
         if placement.on.is_none() && placement.roles.is_empty() {
-            bail!("`on` is missing: name the hosts with --on");
+            bail!(FieldError::about("on", "is missing: name the hosts with --on"));
         }
 
         let for_any_role = placement.on.iter().map(|on| ("on", None, on));
@@ -103,7 +110,7 @@ impl<'a> MembershipEdit<'a> {
         let mut ids = BTreeSet::new();
         for (field, role, on) in for_any_role.chain(for_one_role) {
             if let Some(role) = role {
-                self.manifest().role(role).context("`roles`")?;
+                self.manifest().role(role).blame("roles")?;
             }
 
             let candidates = || {
@@ -116,7 +123,10 @@ impl<'a> MembershipEdit<'a> {
             let hosts = on.choose(rows.iter()).map_err(|_| {
                 let on = text::clean(&on.to_string(), 200);
                 let name = &self.service.name;
-                anyhow!("`{field}`: `{on}` does not fit the members of {name}: see `hearsay service status {name}`")
+                FieldError::new(
+                    field,
+                    format!("`{on}` does not fit the members of {name}: see `hearsay service status {name}`"),
+                )
             })?;
 
             ids.extend(
@@ -169,7 +179,7 @@ impl<'a> MembershipEdit<'a> {
             // A role that names a successor role is that of a primary.
             if let Some(successor) = &role.successor {
                 let remedy = format!("first give its role to a {successor} with `hearsay service promote {name} HOST`");
-                bail!("`{field}`: {host} is the {}: {remedy}", role.name);
+                bail!(FieldError::new(field, format!("{host} is the {}: {remedy}", role.name)));
             }
 
             let row = self.hosts.iter().find(|row| row.name == *host);
@@ -186,10 +196,13 @@ impl<'a> MembershipEdit<'a> {
             let arriving = in_role().filter(|other| self.named_ids.contains(&other.id)).count();
             if staying + arriving < role.min || self.roster.members.is_empty() {
                 let least = role.min.max(1);
-                bail!(
-                    "`{field}`: the role {} needs at least {least}: grow it first, or use rm",
-                    role.name
-                );
+                bail!(FieldError::new(
+                    field,
+                    format!(
+                        "the role {} needs at least {least}: grow it first, or use rm",
+                        role.name
+                    )
+                ));
             }
 
             if manifest.leave_script_role(&role.name).is_some() && self.service.wanted == Wanted::Stopped {
@@ -203,7 +216,7 @@ impl<'a> MembershipEdit<'a> {
     /// Returns the members on `host`, which is the value of the request's field `field`. Fails if the field is missing,
     /// or if the host has no member.
     fn members_on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>> {
-        let host = host.with_context(|| format!("`{field}` is missing"))?;
+        let host = host.ok_or_else(|| FieldError::about(field, "is missing"))?;
         let name = &self.service.name;
         let members: Vec<Member> = self
             .roster
@@ -214,7 +227,10 @@ impl<'a> MembershipEdit<'a> {
             .collect();
         if members.is_empty() {
             let host = text::clean(host, text::NAME_MAX);
-            bail!("`{field}`: {name} has no member on {host}: see `hearsay service status {name}`");
+            bail!(FieldError::new(
+                field,
+                format!("{name} has no member on {host}: see `hearsay service status {name}`")
+            ));
         }
         Ok(members)
     }
@@ -223,15 +239,25 @@ impl<'a> MembershipEdit<'a> {
     fn replace(&mut self) -> Result<()> {
         let old_members = self.members_on_host("old", self.request.old.as_ref())?;
         let name = &self.service.name;
-        let new_host = self.request.host.as_ref().context("`new` is missing")?;
+        let new_host = self
+            .request
+            .host
+            .as_ref()
+            .ok_or_else(|| FieldError::about("new", "is missing"))?;
         if !self.hosts.iter().any(|host| host.name == *new_host) {
             let new_host = text::clean(new_host, text::NAME_MAX);
             let cluster = &self.service.cluster;
-            bail!("`new`: {cluster} has no host {new_host}: `hearsay host ls` lists the hosts");
+            bail!(FieldError::new(
+                "new",
+                format!("{cluster} has no host {new_host}: `hearsay host ls` lists the hosts")
+            ));
         }
         if old_members[0].host == *new_host {
             let remedy = format!("for a new machine of the same name, run `hearsay service start {name} --force`");
-            bail!("`new`: {new_host} cannot replace itself: {remedy}");
+            bail!(FieldError::new(
+                "new",
+                format!("{new_host} cannot replace itself: {remedy}")
+            ));
         }
 
         // A primary is not added on the new host. `shrink` refuses it below, and tells the user to promote first.
@@ -252,7 +278,10 @@ impl<'a> MembershipEdit<'a> {
         // The new host must not have the role already, because the service would then only shrink.
         let is_known = |member: &&Member| self.named_ids.contains(&member.id) && !member.joining && !member.replacing;
         if let Some(Member { role, .. }) = self.roster.members.iter().find(is_known) {
-            bail!("`new`: {new_host} is a {role} of {name} already: choose another host, or use shrink");
+            bail!(FieldError::new(
+                "new",
+                format!("{new_host} is a {role} of {name} already: choose another host, or use shrink")
+            ));
         }
 
         for member in &mut self.roster.members {
@@ -304,14 +333,20 @@ impl<'a> MembershipEdit<'a> {
         // A member that is kept down is refused later, with its own remedy.
         let Member { host, joining, behind, kept_down, id, .. } = members[new].clone();
         if (joining || behind) && !kept_down {
-            bail!("`host`: {host} has not caught up with {name}: choose another {successor}");
+            bail!(FieldError::new(
+                "host",
+                format!("{host} has not caught up with {name}: choose another {successor}")
+            ));
         }
         if members
             .iter()
             .any(|member| member.role == *successor && member.host == members[old].host)
         {
             let host = &members[old].host;
-            bail!("`host`: {host} would have two of {successor}: first shrink --role {successor}={host}");
+            bail!(FieldError::new(
+                "host",
+                format!("{host} would have two of {successor}: first shrink --role {successor}={host}")
+            ));
         }
 
         members[old].set_role(successor);

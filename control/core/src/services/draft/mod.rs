@@ -11,15 +11,15 @@ mod membership;
 pub use members::Placement;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 
 use super::stack::{CONF, SETTINGS_MAX, Settings, Stack};
 use super::{Changes, Deployment, Kind, Manner, Member, OldData, Recipe, Report, Service, State, Version, Wanted};
 use crate::engine::{Problem, Refusal, refuse};
 use crate::model::digest::Digest;
+use crate::model::field::{Blame as _, FieldError};
 use crate::model::host::Host;
 use crate::model::time::Time;
 use crate::model::{secret, text};
@@ -94,8 +94,11 @@ pub struct Draft {
     pub kept: Option<Deployment>,
 }
 
-fn invalid_request(detail: impl Display) -> Refusal {
-    refuse(Problem::Invalid, detail)
+/// Returns the refusal of an invalid request, with the field that the error blames.
+fn invalid_request(error: impl Into<anyhow::Error>) -> Refusal {
+    let error = error.into();
+    let field = FieldError::field_of(&error).map(str::to_owned);
+    Refusal { field, ..refuse(Problem::Invalid, error) }
 }
 
 impl Draft {
@@ -111,7 +114,7 @@ impl Draft {
         let stack = request
             .stack
             .clone()
-            .ok_or_else(|| invalid_request("`stack` is missing"))?;
+            .ok_or_else(|| invalid_request(FieldError::about("stack", "is missing")))?;
         let (cluster, mut members) = request
             .placement
             .initial_members(&stack.manifest, hosts)
@@ -367,8 +370,9 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
         let old = &recipe.stack.manifest.name;
         let new = &stack.manifest.name;
         if old != new {
-            return Err(invalid_request(format!(
-                "`stack`: a service of {old} cannot become one of {new}: add a new service"
+            return Err(invalid_request(FieldError::new(
+                "stack",
+                format!("a service of {old} cannot become one of {new}: add a new service"),
             )));
         }
         recipe.stack = stack.clone();
@@ -377,9 +381,9 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
     let manifest = &recipe.stack.manifest;
     recipe.package = request.package.clone().or(recipe.package);
     if manifest.package && recipe.package.is_none() {
-        return Err(invalid_request(format!(
-            "`package`: {} needs the software's archive: use --package FILE",
-            manifest.name
+        return Err(invalid_request(FieldError::new(
+            "package",
+            format!("{} needs the software's archive: use --package FILE", manifest.name),
         )));
     }
 
@@ -389,18 +393,21 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
         .or(recipe.env_file)
         .filter(|path| !path.is_empty());
     if let Some(path) = &recipe.env_file {
-        text::check("`env_file`", path, PATH_BYTES_MAX).map_err(invalid_request)?;
+        text::check("`env_file`", path, PATH_BYTES_MAX)
+            .blame("env_file")
+            .map_err(invalid_request)?;
         if !path.starts_with('/') {
-            return Err(invalid_request(
-                "`env_file` is a file on each host: write its absolute path",
-            ));
+            return Err(invalid_request(FieldError::about(
+                "env_file",
+                "is a file on each host: write its absolute path",
+            )));
         }
     }
 
     edit_secrets(&mut recipe.secrets, &request.secrets).map_err(invalid_request)?;
 
     for (name, value) in &request.settings {
-        let settings_error = |detail| invalid_request(format!("`settings`: {detail:#}"));
+        let settings_error = |detail| invalid_request(FieldError::new("settings", detail));
         if !value.is_null() {
             let converted = manifest.setting(name, value).map_err(settings_error)?;
             recipe.chosen.insert(name.clone(), converted);
@@ -413,16 +420,18 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
     // `chosen` has the settings that users have set. The templates pass those with the prefix `CONF` to the software
     // unchanged.
     if recipe.chosen.keys().filter(|name| name.starts_with(CONF)).count() > SETTINGS_MAX {
-        return Err(invalid_request(format!(
-            "`settings`: a service may have {SETTINGS_MAX} of {CONF}NAME: unset some"
+        return Err(invalid_request(FieldError::new(
+            "settings",
+            format!("a service may have {SETTINGS_MAX} of {CONF}NAME: unset some"),
         )));
     }
 
     // Settings that were chosen earlier must also be valid for the stack's new version.
     for (name, value) in &mut recipe.chosen {
         let old_value_error = |detail| {
-            invalid_request(format!(
-                "`settings`: {detail:#}. Drop the old value with --unset {name}"
+            invalid_request(FieldError::new(
+                "settings",
+                format!("{detail:#}. Drop the old value with --unset {name}"),
             ))
         };
         *value = manifest.setting(name, value).map_err(old_value_error)?;
@@ -434,9 +443,12 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
 /// Applies a request's `changes` to the references to named secrets.
 fn edit_secrets(references: &mut BTreeMap<String, String>, changes: &BTreeMap<String, Option<String>>) -> Result<()> {
     for (variable, name) in changes {
-        text::check_identifier("`secrets`: a variable", variable)?;
+        text::check_identifier("a variable", variable).blame("secrets")?;
         if variable.starts_with("HEARSAY_") {
-            bail!("`secrets`: {variable} begins like the variables that hosts set: choose another name");
+            bail!(FieldError::new(
+                "secrets",
+                format!("{variable} begins like the variables that hosts set: choose another name")
+            ));
         }
 
         if let Some(name) = name {
@@ -448,7 +460,10 @@ fn edit_secrets(references: &mut BTreeMap<String, String>, changes: &BTreeMap<St
     }
 
     if references.len() > SECRETS_MAX {
-        bail!("`secrets`: a service may have {SECRETS_MAX}: remove some");
+        bail!(FieldError::new(
+            "secrets",
+            format!("a service may have {SECRETS_MAX}: remove some")
+        ));
     }
     Ok(())
 }
@@ -485,23 +500,37 @@ fn find_uses(
             .iter()
             .find(|service| service.cluster == cluster && service.name == *name && service.established);
         let shown = text::clean(name, text::NAME_MAX);
-        let used =
-            found.with_context(|| format!("`uses`: {cluster} has no complete service {shown:?}: add it first"))?;
+        let used = found.ok_or_else(|| {
+            FieldError::new(
+                "uses",
+                format!("{cluster} has no complete service {shown:?}: add it first"),
+            )
+        })?;
 
         ensure!(
             needs.iter().any(|needed| needed == used.stack()),
-            "`uses`: {name} has the stack {}, which {stack_name} does not need",
-            used.stack()
+            FieldError::new(
+                "uses",
+                format!(
+                    "{name} has the stack {}, which {stack_name} does not need",
+                    used.stack()
+                )
+            )
         );
         if uses.insert(used.stack().to_owned(), used.clone()).is_some() {
-            bail!("`uses` names two services of the stack {}: choose one", used.stack());
+            bail!(FieldError::about(
+                "uses",
+                format!("names two services of the stack {}: choose one", used.stack())
+            ));
         }
     }
 
     match needs.iter().find(|needed| !uses.contains_key(*needed)) {
-        Some(needed) => Err(anyhow!(
-            "`uses`: {stack_name} needs a service of the stack {needed}: name it with --use"
-        )),
+        Some(needed) => Err(FieldError::new(
+            "uses",
+            format!("{stack_name} needs a service of the stack {needed}: name it with --use"),
+        )
+        .into()),
         None => Ok(uses),
     }
 }

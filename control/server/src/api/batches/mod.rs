@@ -220,9 +220,7 @@ async fn start(
 
     // The choice of hosts is narrowed to the clusters that the account may operate.
     app.restrict_to_operable(&account, vec![&mut batch.on]).await?;
-    batch
-        .check()
-        .map_err(|error| check_error_to_problem(&format!("{error:#}")))?;
+    batch.check().map_err(|error| check_error_to_problem(&error))?;
 
     // An earlier request with the same author and idempotency key has started the same batch.
     let author_and_key = key.clone().map(|(key, _)| (account.name.clone(), key));

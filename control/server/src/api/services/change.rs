@@ -13,12 +13,11 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, post, put};
 use axum::{Extension, Json};
-use hearsay_control::engine::{Answer, Refusal};
+use hearsay_control::engine::Answer;
 use hearsay_control::fleet::Begin;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::duration;
-use hearsay_control::model::field::FieldRefusal;
 use hearsay_control::model::select::Select;
 #[cfg(test)]
 use hearsay_control::schema::{DurationText, ServiceSettings, no_default};
@@ -342,7 +341,7 @@ impl OperationCall {
             rows.hosts
                 .retain(|host| fields.cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
             let name = fields.name.ok_or_else(|| missing("name"))?;
-            return Draft::add(&name, &request, &rows.hosts, &rows.services).map_err(draft_refusal_problem);
+            return Draft::add(&name, &request, &rows.hosts, &rows.services).map_err(refusal_to_problem);
         };
 
         let service = rows.find_service(&name)?;
@@ -352,7 +351,7 @@ impl OperationCall {
             request.earlier = Some(app.settings_version(service, number).await?.recipe);
         }
 
-        Draft::change(kind, service, &request, &rows.hosts, &rows.services).map_err(draft_refusal_problem)
+        Draft::change(kind, service, &request, &rows.hosts, &rows.services).map_err(refusal_to_problem)
     }
 
     /// Renders the stack's templates into the configuration files of all members.
@@ -444,14 +443,4 @@ impl OperationCall {
             kept_down: draft.kept_down_hosts(),
         })
     }
-}
-
-/// Converts the refusal of a draft into an API error, which points to the field that the refusal blames, if any.
-fn draft_refusal_problem(mut refusal: Refusal) -> Problem {
-    let Some(FieldRefusal { field, detail }) = FieldRefusal::parse(&refusal.detail) else {
-        return refusal_to_problem(refusal);
-    };
-
-    refusal.detail = detail;
-    refusal_to_problem(refusal).at(field)
 }
