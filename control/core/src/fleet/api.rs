@@ -106,7 +106,7 @@ pub struct HostComponent {
 impl HostComponent {
     /// Returns a row.
     #[must_use]
-    pub fn new(host: String, component: Component, update: Option<JobId>) -> Self {
+    pub(crate) fn new(host: String, component: Component, update: Option<JobId>) -> Self {
         Self { host, component, update }
     }
 }

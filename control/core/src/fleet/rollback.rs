@@ -115,7 +115,7 @@ impl Fleet {
 impl SavedUpdate {
     /// Returns the reason why a later update or patch rules out the rollback of this one, if it does.
     #[must_use]
-    pub fn obstacle(&self, later: &Self) -> Option<String> {
+    pub(crate) fn obstacle(&self, later: &Self) -> Option<String> {
         let Update { id, release, state, .. } = &later.update;
         let own_release = &self.update.release;
         let is_same_component = release.name == own_release.name;

@@ -167,7 +167,7 @@ impl Action {
     /// Returns whether a job with this action is exclusive by default. An exclusive job waits for earlier exclusive
     /// jobs with which it shares a host.
     #[must_use]
-    pub fn is_exclusive(&self) -> bool {
+    pub(crate) fn is_exclusive(&self) -> bool {
         matches!(self, Self::Reboot(_)) || self.file().is_some_and(|file| !file.dry_run)
     }
 

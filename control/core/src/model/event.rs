@@ -47,17 +47,17 @@ impl Event {
 }
 
 /// A job was submitted.
-pub const JOB_SUBMITTED: &str = "job.submitted";
+pub(crate) const JOB_SUBMITTED: &str = "job.submitted";
 /// A job started.
-pub const JOB_STARTED: &str = "job.started";
+pub(crate) const JOB_STARTED: &str = "job.started";
 /// Somebody cancelled a job.
-pub const JOB_CANCELLED: &str = "job.cancelled";
+pub(crate) const JOB_CANCELLED: &str = "job.cancelled";
 /// A job ended.
 pub const JOB_ENDED: &str = "job.ended";
 /// A task started.
-pub const TASK_STARTED: &str = "task.started";
+pub(crate) const TASK_STARTED: &str = "task.started";
 /// A task ended.
-pub const TASK_ENDED: &str = "task.ended";
+pub(crate) const TASK_ENDED: &str = "task.ended";
 /// A host reported the end of a task on which the server had already given up.
 pub const TASK_LATE: &str = "task.late";
 /// A host has orders that the server's database does not know.
@@ -67,7 +67,7 @@ pub const HOST_ENROLLED: &str = "host.enrolled";
 /// A host was removed.
 pub const HOST_REMOVED: &str = "host.removed";
 /// Two machines have used the key of a host.
-pub const HOST_CLONED: &str = "host.cloned";
+pub(crate) const HOST_CLONED: &str = "host.cloned";
 /// The labels of a host changed, or its cluster.
 pub const HOST_LABELLED: &str = "host.labelled";
 /// The agent of a host opened a session.
@@ -75,9 +75,9 @@ pub const HOST_CONNECTED: &str = "host.connected";
 /// The session of a host ended.
 pub const HOST_DISCONNECTED: &str = "host.disconnected";
 /// The gossip protocol reports that a host is alive.
-pub const HOST_ALIVE: &str = "host.alive";
+pub(crate) const HOST_ALIVE: &str = "host.alive";
 /// The gossip protocol reports that a host is dead.
-pub const HOST_DEAD: &str = "host.dead";
+pub(crate) const HOST_DEAD: &str = "host.dead";
 /// An account was added.
 pub const ACCOUNT_ADDED: &str = "account.added";
 /// An account got a password or roles.

@@ -49,7 +49,7 @@ pub struct ClonedKey {
     /// The machine that was the host first. Only it gets a session.
     pub kept: String,
     /// The other machine.
-    pub refused: String,
+    pub(crate) refused: String,
 }
 
 impl ClonedKey {

@@ -103,10 +103,10 @@ pub struct NewStage {
     pub parallel: Parallel,
     /// The number of tasks that may fail without failing the stage.
     pub tolerate: u32,
-    /// The time for which a due task waits for its host. Without a value, the task waits for [`WAIT`](Self::WAIT), or
+    /// The time for which a due task waits for its host. Without a value, the task waits for `WAIT`, or
     /// not at all if the gossip protocol reports the host as dead.
     pub wait: Option<Duration>,
-    /// The time that the action may take. It defaults to [`TIMEOUT`](Self::TIMEOUT), or to [`REBOOT`](Self::REBOOT) for
+    /// The time that the action may take. It defaults to `TIMEOUT`, or to `REBOOT` for
     /// a reboot.
     pub timeout: Duration,
     /// The action.
@@ -117,11 +117,11 @@ pub struct NewStage {
 
 impl NewStage {
     /// The default time for which a due task waits for its host.
-    pub const WAIT: Duration = Duration::from_secs(30);
+    pub(crate) const WAIT: Duration = Duration::from_secs(30);
     /// The default time that an action may take.
-    pub const TIMEOUT: Duration = Duration::from_secs(3600);
+    pub(crate) const TIMEOUT: Duration = Duration::from_secs(3600);
     /// The default time that a machine may take to restart.
-    pub const REBOOT: Duration = Duration::from_secs(600);
+    pub(crate) const REBOOT: Duration = Duration::from_secs(600);
 
     /// Returns a stage with the default limits.
     #[must_use]

@@ -502,11 +502,11 @@ impl Release {
 ///
 /// # Errors
 /// It is empty or too long, or has characters that no package name has.
-pub fn check_name(name: &str) -> Result<()> {
+pub(crate) fn check_name(name: &str) -> Result<()> {
     check_word("name", name, "._+-", text::NAME_MAX)
 }
 
-/// Like [`check_name`], but also accepts the reserved name under which patches are stored.
+/// Like `check_name`, but also accepts the reserved name under which patches are stored.
 ///
 /// # Errors
 /// The name is neither a valid component name nor the reserved name.

@@ -12,7 +12,7 @@ use super::text;
 use crate::schema::{omit_none, plain_enum};
 
 /// The maximum number of lines in each list of a report.
-pub const LINES_MAX: usize = 40;
+pub(crate) const LINES_MAX: usize = 40;
 
 /// The maximum number of files that a report names as different. The log of the restore names all of them.
 const FILES_MAX: usize = 500;

@@ -54,7 +54,7 @@ enum Alternative {
 
 impl Select {
     /// The maximum length of a choice's text, in bytes.
-    pub const BYTES_MAX: usize = 64 * 1024;
+    pub(crate) const BYTES_MAX: usize = 64 * 1024;
 
     /// Restricts the choice to `clusters`. Hosts of other clusters are treated as if they did not exist.
     pub fn narrow(&mut self, clusters: BTreeSet<String>) {

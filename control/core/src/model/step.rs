@@ -116,7 +116,7 @@ pub struct MemberRules {
     pub out_of_turn: Vec<String>,
     /// True if the hosts of the step's stage do not start in the order of their names, but when the server's logic for
     /// updates gives each its turn.
-    pub takes_turns: bool,
+    pub(crate) takes_turns: bool,
 }
 
 impl MemberRules {
@@ -203,7 +203,7 @@ impl Step {
 
     /// Returns whether the step belongs to an update, or to an operation of a service.
     #[must_use]
-    pub fn is_update(&self) -> bool {
+    pub(crate) fn is_update(&self) -> bool {
         !matches!(self, Self::Put(_) | Self::Get(_) | Self::Scan(_))
     }
 

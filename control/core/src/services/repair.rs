@@ -1,6 +1,6 @@
 //! Decides how a service starts if the storage of some members is empty, so that they never overrule surviving data.
 //!
-//! Each member first reports its [`Storage`]. All later steps of the operation get these [`Findings`] and the same
+//! Each member first reports its `Storage`. All later steps of the operation get these [`Findings`] and the same
 //! [`Layout`] of the service, so each host arrives at the same [`Plan`], or at the same refusal.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ pub(crate) const POSTPONED: &str = "waits for the others";
 
 /// The content of a member's storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Storage {
+pub(crate) enum Storage {
     /// It has data.
     Data,
     /// It is new, or its data is lost.
@@ -124,7 +124,7 @@ impl Storage {
 impl Findings {
     /// Returns the word with which a member reports its storage.
     #[must_use]
-    pub fn storage_word(seat: &Seat, storage: Storage) -> String {
+    pub(crate) fn storage_word(seat: &Seat, storage: Storage) -> String {
         format!("{}={}", seat.id, storage.name())
     }
 
@@ -158,7 +158,7 @@ impl Findings {
 impl Layout {
     /// Returns the member with this host and role.
     #[must_use]
-    pub fn seat(&self, host: &str, role: &str) -> Option<&Seat> {
+    pub(crate) fn seat(&self, host: &str, role: &str) -> Option<&Seat> {
         self.seats.iter().find(|seat| seat.host == host && seat.role == role)
     }
 
@@ -343,7 +343,7 @@ impl<'a> Situation<'a> {
 
     /// Returns whether the start of a role's empty members has to wait until this member is healthy.
     #[must_use]
-    pub fn is_awaited(&self, seat: &Seat) -> bool {
+    pub(crate) fn is_awaited(&self, seat: &Seat) -> bool {
         self.starts_first(seat)
             && (self.layout.chosen.contains(&seat.id)
                 || (self.is_survivor(seat) && self.layout.seats_of(&seat.role).any(|peer| self.starts_empty(peer))))

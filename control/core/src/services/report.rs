@@ -119,7 +119,7 @@ impl Facts {
     /// Parses the facts of a host, and truncates the list of reports and each detail to their size limits. Facts that
     /// cannot be parsed count as empty.
     #[must_use]
-    pub fn of(host: &Host) -> Self {
+    pub(crate) fn of(host: &Host) -> Self {
         let mut facts: Self = serde_json::from_str(&host.facts).unwrap_or_default();
         facts.services.truncate(MEMBERS_PER_HOST_MAX);
         for report in &mut facts.services {

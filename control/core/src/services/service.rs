@@ -140,7 +140,7 @@ pub struct Recipe {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
     /// The settings that users have set. All other settings follow the stack's defaults.
-    pub chosen: Settings,
+    pub(crate) chosen: Settings,
 }
 
 /// A settings version: one row of the table `service_version`. It never changes.
@@ -167,7 +167,7 @@ pub struct Deployment {
     pub fingerprints: BTreeMap<String, String>,
     /// The [revision](Service::revision) that each used service had when the files were rendered, by the service's
     /// name.
-    pub revisions: BTreeMap<String, JobId>,
+    pub(crate) revisions: BTreeMap<String, JobId>,
 }
 
 /// The old and the new value of each setting that has changed, by name.
@@ -237,7 +237,7 @@ impl Recipe {
 
     /// Returns the differences between this recipe and a later one. A value that one of them lacks is `null`.
     #[must_use]
-    pub fn changes(&self, later: &Self) -> Changes {
+    pub(crate) fn changes(&self, later: &Self) -> Changes {
         let [old, new] = [self, later].map(|recipe| {
             let Self { stack, package, env_file, secrets, .. } = recipe;
             let stack_keys = [
@@ -275,7 +275,7 @@ impl Service {
 
     /// Returns the name of the service's stack.
     #[must_use]
-    pub fn stack(&self) -> &str {
+    pub(crate) fn stack(&self) -> &str {
         &self.version().recipe.stack.manifest.name
     }
 

@@ -122,7 +122,7 @@ pub struct Conf {
     /// The names that users cannot set, because the stack sets them itself. Letter case is ignored, and `*` stands for
     /// any characters.
     #[serde(default)]
-    pub reserved: Vec<String>,
+    pub(crate) reserved: Vec<String>,
 }
 
 /// A kind of member.
@@ -372,7 +372,7 @@ impl Manifest {
     /// Without the role's own word, the first role is taken to be the one on which the others depend. That also
     /// protects the services whose stacks are older than the key.
     #[must_use]
-    pub fn when_empty(&self, role: &Role) -> WhenEmpty {
+    pub(crate) fn when_empty(&self, role: &Role) -> WhenEmpty {
         let is_first = self.roles.first().is_some_and(|first| first.name == role.name);
         match role.when_empty {
             Some(declared) => declared,
@@ -416,7 +416,7 @@ impl Manifest {
     ///
     /// # Errors
     /// The setting is unknown, or the value does not fit.
-    pub fn setting(&self, name: &str, value: &Value) -> Result<Value> {
+    pub(crate) fn setting(&self, name: &str, value: &Value) -> Result<Value> {
         if let Some((key, conf)) = name.strip_prefix(CONF).zip(self.conf.as_ref()) {
             return conf.check_setting(key, value);
         }

@@ -33,7 +33,7 @@ pub struct Parameter {
     /// `true` if its values are never shown, and `false` if they are shown wherever it stands, except in `secret_env`.
     pub secret: Option<bool>,
     /// True if the declaration is a table with any of these keys, rather than a bare default or `{}`.
-    pub has_options: bool,
+    pub(crate) has_options: bool,
 }
 
 impl Parameter {

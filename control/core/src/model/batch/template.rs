@@ -80,7 +80,7 @@ impl<'a> Template<'a> {
 
     /// Returns the strings in the command that GNU parallel would replace but this template does not, each only once.
     #[must_use]
-    pub fn unexpanded(&self) -> Vec<&'a str> {
+    pub(crate) fn unexpanded(&self) -> Vec<&'a str> {
         let expanding = Self { expand: true, ..*self };
         let texts = expanding.all_replacements().map(|(text, _)| text);
         let mut seen = std::collections::BTreeSet::from([self.placeholder]);

@@ -92,7 +92,7 @@ pub enum Verb {
 /// The members of its stage to which a step applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Pass {
+pub(crate) enum Pass {
     /// Every member of the stage.
     #[default]
     All,
@@ -229,7 +229,7 @@ pub struct ServiceStep {
     pub operation: String,
     /// The members to which the step applies.
     #[serde(default)]
-    pub pass: Pass,
+    pub(crate) pass: Pass,
     /// The name of the member's folder by host, for members whose folder is not named after the role. A promotion
     /// changes the role but does not rename the folder.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -245,20 +245,20 @@ pub struct ServiceStep {
     pub env_file: Option<String>,
     /// For [`Verb::Hold`]: true if the promotion must not go on without a healthy primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub needs_handover: bool,
+    pub(crate) needs_handover: bool,
     /// For [`Verb::Allow`]: the members that leave, each as `HOST/ROLE`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub leaving: Vec<String>,
+    pub(crate) leaving: Vec<String>,
     /// All members of the service, in the steps of a start that may initialise storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub layout: Option<Layout>,
+    pub(crate) layout: Option<Layout>,
 }
 
 impl Verb {
     /// Returns whether the step's result is one of the [`Findings`](crate::services::repair::Findings), which all later
     /// steps of the job get.
     #[must_use]
-    pub fn has_finding(self) -> bool {
+    pub(crate) fn has_finding(self) -> bool {
         matches!(self, Self::Inspect | Self::Rescue)
     }
 
@@ -283,7 +283,7 @@ impl ServiceStep {
 
     /// Returns whether the step reports a result when it succeeds.
     #[must_use]
-    pub fn has_result(&self) -> bool {
+    pub(crate) fn has_result(&self) -> bool {
         self.verb.has_finding()
             || matches!(
                 (self.verb, self.pass),

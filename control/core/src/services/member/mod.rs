@@ -83,7 +83,7 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
 
 /// Fails if starting the member could erase data. It protects the starts that no operation has prepared, such as a
 /// start by a rollback or by systemd.
-pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<()> {
+pub(crate) fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<()> {
     if record.hold.is_some() {
         bail!("a promotion may have changed its role: see `hearsay service status {service}`");
     }
@@ -96,7 +96,7 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
     site.guard(release)
 }
 
-/// Like [`guard`], but for a start by systemd. The stack's `guard.sh` may also refuse the start, unless `is_asked` says
+/// Like `guard`, but for a start by systemd. The stack's `guard.sh` may also refuse the start, unless `is_asked` says
 /// that a step has requested it.
 pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_asked: bool) -> Result<()> {
     let Some(release) = &record.current else { return Ok(()) };
