@@ -249,6 +249,7 @@ pub enum Answer {
 
 /// The hosts on which a job would run, and what it would wait for, if it were submitted now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Plan {
     /// The hosts of each stage.
     pub hosts: Vec<Vec<String>>,
@@ -263,6 +264,16 @@ pub struct Refusal {
     pub problem: Problem,
     /// Explanation for people, with the remedy.
     pub detail: String,
+    /// The field of the request that is wrong, if the refusal blames one.
+    pub field: Option<String>,
+}
+
+impl Refusal {
+    /// Returns a refusal that blames no field.
+    #[must_use]
+    pub fn new(problem: Problem, detail: String) -> Self {
+        Self { problem, detail, field: None }
+    }
 }
 
 impl fmt::Display for Refusal {

@@ -5,8 +5,11 @@ use std::borrow::Cow;
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::field::{Blame as _, FieldError};
 use super::step::{MemberRules, Step};
 use super::text;
+#[cfg(feature = "schema")]
+use crate::schema::{FILE_PATTERN, Object, omit_none, plain_enum};
 
 /// Something that a task does. Its JSON is in the API, in the database and in the orders that the server sends to
 /// hosts:
@@ -46,21 +49,25 @@ pub struct Exec {
 
 /// A file to write on each host, replacing any existing file at that path.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub struct File {
     /// The file's path on the host.
+    #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     pub to: String,
     /// Its content. The API leaves it out when it shows a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<String>,
     /// In a job file: the local file with the content. The command line reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub from: Option<String>,
     /// The file's mode as octal digits. Without a value, the file keeps the mode of the old file, or gets 644 if it is
     /// new.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(pattern("^[0-7]{1,4}$"), example = &"640"))]
     pub mode: Option<String>,
-    /// Set if the content is not meant for every user. It matters only without a `mode`.
+    /// Set if not every user may read the content's origin. Without `mode`, the copy gets no more readers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<PrivateSource>,
     /// A shell command that runs once the file is in place. If the command fails, the old file is restored.
@@ -73,6 +80,7 @@ pub struct File {
 
 /// The origin of a file's content, if not every user may read that origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum PrivateSource {
     /// A file that only its owner may read.
@@ -130,13 +138,15 @@ impl PrivateSource {
 
 /// A restart of the machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub struct Reboot {
     /// True if the hosts reboot without regard to the services that have members there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignore_services: bool,
-    /// The rules for those members. The server fills them in when it accepts the job.
+    /// The rules for those members. The server fills them in, and ignores those of a request.
     #[serde(default, skip_serializing_if = "MemberRules::is_default")]
+    #[cfg_attr(feature = "schema", schemars(with = "Object"))]
     pub members: MemberRules,
 }
 
@@ -157,7 +167,7 @@ impl Action {
     /// Returns whether a job with this action is exclusive by default. An exclusive job waits for earlier exclusive
     /// jobs with which it shares a host.
     #[must_use]
-    pub fn is_exclusive(&self) -> bool {
+    pub(crate) fn is_exclusive(&self) -> bool {
         matches!(self, Self::Reboot(_)) || self.file().is_some_and(|file| !file.dry_run)
     }
 
@@ -242,17 +252,25 @@ impl Exec {
     fn check(&self) -> Result<()> {
         let Self { command, env_file } = self;
         if command.first().is_none_or(String::is_empty) {
-            bail!("`command` is empty: name a program, such as [\"uname\", \"-r\"]");
+            bail!(FieldError::about(
+                "command",
+                "is empty: name a program, such as [\"uname\", \"-r\"]"
+            ));
         }
 
         command
             .iter()
-            .try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX))?;
+            .try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX).blame("command"))?;
         if command.iter().map(String::len).sum::<usize>() > Action::BYTES_MAX {
-            bail!("`command` is longer than {} bytes", Action::BYTES_MAX);
+            bail!(FieldError::about(
+                "command",
+                format!("is longer than {} bytes", Action::BYTES_MAX)
+            ));
         }
 
-        env_file.as_ref().map_or(Ok(()), |path| check_path("`env_file`", path))
+        env_file
+            .as_ref()
+            .map_or(Ok(()), |path| check_path("`env_file`", path).blame("env_file"))
     }
 }
 

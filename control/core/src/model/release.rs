@@ -4,16 +4,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
+use super::field::{Blame as _, FieldError};
 use super::patch::{self, Choice, RebootRule};
 use super::version::is_newer;
 use super::{duration, text};
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, omit_none, plain_enum};
 
 /// The maximum length of a version, in bytes.
-const VERSION_BYTES_MAX: usize = 128;
+pub(super) const VERSION_BYTES_MAX: usize = 128;
 
 /// The maximum length of the name of a systemd unit or a container image, in bytes.
 const UNIT_BYTES_MAX: usize = 255;
@@ -41,6 +44,7 @@ const DURATION_MAX: Duration = Duration::from_secs(86_400);
 
 /// The way in which a component is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// An archive.
@@ -77,10 +81,14 @@ impl Kind {
 /// A field whose description begins with kinds, such as "Archives:", applies only to those kinds. "Packages" stands for
 /// apt and dnf.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub struct Release {
     /// Name of the component, which is also that of its package or container.
+    #[cfg_attr(feature = "schema", schemars(example = &"web", length(max = text::NAME_MAX)))]
     pub name: String,
-    /// The version. For a package, this is the package's own version.
+    /// The version. For a package, this is the package's own version. A patch has a word for its choice: `all`,
+    /// `security` or `selected`.
+    #[cfg_attr(feature = "schema", schemars(length(max = VERSION_BYTES_MAX), example = &"2.0"))]
     pub version: String,
     /// Kind.
     pub kind: Kind,
@@ -157,15 +165,19 @@ pub struct Release {
     pub check: Option<String>,
     /// Time after the installation within which the health check must pass.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub ready: Duration,
     /// Time for which the health check must then keep passing. It runs every second.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub soak: Duration,
     /// The interval at which the agent checks the component's health after the update.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub every: Duration,
     /// Time limit for each of preparing, installing and restoring.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub timeout: Duration,
     /// True if nothing is rolled back after a failure.
     pub no_rollback: bool,
@@ -326,12 +338,15 @@ impl Release {
     /// option, or lead out of a folder.
     ///
     /// # Errors
-    /// A field is invalid. The error names that field.
+    /// A field is invalid. The error is a [`FieldError`].
     pub fn check(&self) -> Result<()> {
         if !self.is_patch() {
             check_name(&self.name)?;
         } else if self.name != patch::NAME || !self.services.is_empty() {
-            bail!("`kind` is patch, which is no component: use `hearsay patch apply`");
+            bail!(FieldError::about(
+                "kind",
+                "is patch, which is no component: use `hearsay patch apply`"
+            ));
         }
         check_word("version", &self.version, "._+-~:^", VERSION_BYTES_MAX)?;
         if let Some(image) = &self.image {
@@ -343,27 +358,33 @@ impl Release {
         check_units("services", &self.services)?;
 
         if self.previous_files().count() > PREVIOUS_FILES_MAX {
-            bail!(
-                "`previous` has {} files, and may have {PREVIOUS_FILES_MAX}",
-                self.previous_files().count()
-            );
+            bail!(FieldError::about(
+                "previous",
+                format!(
+                    "has {} files, and may have {PREVIOUS_FILES_MAX}",
+                    self.previous_files().count()
+                )
+            ));
         }
         if let Some(choice) = &self.patch {
             choice.check()?;
         }
         self.check_folder()?;
         if self.skip_newer && !self.no_downgrade {
-            bail!("`skip_newer` needs `no_downgrade`: set that too");
+            bail!(FieldError::about("skip_newer", "needs `no_downgrade`: set that too"));
         }
 
         if let Some(check) = &self.check {
-            text::check("`check`", check, CHECK_BYTES_MAX)?;
+            text::check("`check`", check, CHECK_BYTES_MAX).blame("check")?;
             if check.trim().is_empty() {
-                bail!("`check` is empty, so it would always pass: write a command, or leave it out");
+                bail!(FieldError::about(
+                    "check",
+                    "is empty, so it would always pass: write a command, or leave it out"
+                ));
             }
         }
 
-        text::check("`arguments`", &self.arguments.join(" "), ARGUMENTS_BYTES_MAX)?;
+        text::check("`arguments`", &self.arguments.join(" "), ARGUMENTS_BYTES_MAX).blame("arguments")?;
         self.check_times()?;
         self.check_kind()
     }
@@ -377,21 +398,25 @@ impl Release {
                 ("keep_owners", self.keep_owners == Some(true)),
             ];
             return match options.iter().find(|(_, is_set)| *is_set) {
-                Some((field, _)) => Err(anyhow!("`{field}` needs `into`: remove it")),
+                Some((field, _)) => Err(FieldError::about(field, "needs `into`: remove it").into()),
                 None => Ok(()),
             };
         };
         check_shared_paths(&self.shared)?;
 
-        text::check("`into`", folder, FOLDER_PATH_BYTES_MAX)?;
+        text::check("`into`", folder, FOLDER_PATH_BYTES_MAX).blame("into")?;
         let is_plain = |part: &str| !matches!(part, "." | "..") && !part.contains(char::is_control);
         if folder.starts_with('/') && !folder.trim_matches('/').is_empty() && folder.split('/').all(is_plain) {
             return Ok(());
         }
-        Err(anyhow!(
-            "`into` is {folder:?}: use an absolute path without `..`, such as /opt/{}",
-            self.name
-        ))
+        Err(FieldError::about(
+            "into",
+            format!(
+                "is {folder:?}: use an absolute path without `..`, such as /opt/{}",
+                self.name
+            ),
+        )
+        .into())
     }
 
     fn check_times(&self) -> Result<()> {
@@ -403,10 +428,13 @@ impl Release {
         ];
         for (field, time) in times {
             if time > DURATION_MAX {
-                bail!("`{field}` is {}, and may be 1d", duration::format(time));
+                bail!(FieldError::about(
+                    field,
+                    format!("is {}, and may be 1d", duration::format(time))
+                ));
             }
             if time.is_zero() && matches!(field, "every" | "timeout") {
-                bail!("`{field}` is 0: use 1s or more");
+                bail!(FieldError::about(field, "is 0: use 1s or more"));
             }
         }
         Ok(())
@@ -456,9 +484,12 @@ impl Release {
         let kind = self.kind.name();
         for (field, is_set) in fields {
             match (is_set, needed == Some(field)) {
-                (false, true) => bail!("the kind {kind} needs `{field}`"),
+                (false, true) => bail!(FieldError::new(field, format!("the kind {kind} needs `{field}`"))),
                 (true, false) if !allowed.contains(&field) => {
-                    bail!("the kind {kind} has no `{field}`: remove it");
+                    bail!(FieldError::new(
+                        field,
+                        format!("the kind {kind} has no `{field}`: remove it")
+                    ));
                 }
                 _ => {}
             }
@@ -471,11 +502,11 @@ impl Release {
 ///
 /// # Errors
 /// It is empty or too long, or has characters that no package name has.
-pub fn check_name(name: &str) -> Result<()> {
+pub(crate) fn check_name(name: &str) -> Result<()> {
     check_word("name", name, "._+-", text::NAME_MAX)
 }
 
-/// Like [`check_name`], but also accepts the reserved name under which patches are stored.
+/// Like `check_name`, but also accepts the reserved name under which patches are stored.
 ///
 /// # Errors
 /// The name is neither a valid component name nor the reserved name.
@@ -486,20 +517,29 @@ pub fn check_folder_name(name: &str) -> Result<()> {
 /// Checks that the shared paths stay within a release, and that none contains another.
 fn check_shared_paths(paths: &[String]) -> Result<()> {
     if paths.len() > SHARED_PATHS_MAX {
-        bail!("`shared` has {} paths, and may have {SHARED_PATHS_MAX}", paths.len());
+        bail!(FieldError::about(
+            "shared",
+            format!("has {} paths, and may have {SHARED_PATHS_MAX}", paths.len())
+        ));
     }
 
     for (index, path) in paths.iter().enumerate() {
-        text::check("`shared`", path, FOLDER_PATH_BYTES_MAX)?;
+        text::check("`shared`", path, FOLDER_PATH_BYTES_MAX).blame("shared")?;
         let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
         ensure!(
             path.strip_suffix('/').unwrap_or(path).split('/').all(is_plain),
-            "`shared` has {path:?}: use a path within the release without `.` and `..`, such as var/log"
+            FieldError::about(
+                "shared",
+                format!("has {path:?}: use a path within the release without `.` and `..`, such as var/log")
+            )
         );
 
         let overlaps = |other: &&String| Path::new(path).starts_with(other) || Path::new(other).starts_with(path);
         if let Some(other) = paths[..index].iter().find(overlaps) {
-            bail!("`shared` has {other:?} and {path:?}, which overlap: keep one");
+            bail!(FieldError::about(
+                "shared",
+                format!("has {other:?} and {path:?}, which overlap: keep one")
+            ));
         }
     }
     Ok(())
@@ -515,7 +555,10 @@ pub(super) fn title(name: &str, version: &str) -> String {
 
 pub(super) fn check_units(field: &str, units: &[String]) -> Result<()> {
     if units.len() > SERVICES_MAX {
-        bail!("`{field}` has {} units, and may have {SERVICES_MAX}", units.len());
+        bail!(FieldError::about(
+            field,
+            format!("has {} units, and may have {SERVICES_MAX}", units.len())
+        ));
     }
     units
         .iter()
@@ -535,7 +578,9 @@ pub(super) fn check_word(field: &str, word: &str, punctuation: &str, max: usize)
     }
 
     let shown = text::clean(word, max);
-    Err(anyhow!(
-        "`{field}` is {shown:?}: use up to {max} letters, digits and `{punctuation}`, with a letter or digit first"
-    ))
+    Err(FieldError::about(
+        field,
+        format!("is {shown:?}: use up to {max} letters, digits and `{punctuation}`, with a letter or digit first"),
+    )
+    .into())
 }

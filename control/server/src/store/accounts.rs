@@ -55,10 +55,12 @@ pub(crate) enum AccessChange {
     ConfirmToken(u64),
 }
 
-/// An account as the API shows it.
+/// An account.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Account"))]
 pub(crate) struct AccountRow {
     pub(crate) name: String,
+    /// Role by cluster. `*` means all clusters.
     pub(crate) roles: Roles,
     pub(crate) has_password: bool,
     pub(crate) created_at: Time,
@@ -66,10 +68,12 @@ pub(crate) struct AccountRow {
     pub(crate) held: bool,
 }
 
-/// A token as the API shows it.
+/// A token, without its secret.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Token"))]
 pub(crate) struct TokenRow {
     pub(crate) id: u64,
+    #[cfg_attr(test, schemars(extend("enum" = ["login", "api", "join"])))]
     purpose: String,
     pub(crate) account: Option<String>,
     cluster: Option<String>,
@@ -216,7 +220,7 @@ impl Store {
 
     /// Returns the reason why a change is impossible. With `None`, the change cannot make the transaction fail.
     pub(crate) fn refuse_access_change(&self, change: &AccessChange) -> Result<Option<Refusal>> {
-        let refuse = |problem, detail| Ok(Some(Refusal { problem, detail }));
+        let refuse = |problem, detail| Ok(Some(Refusal::new(problem, detail)));
         let missing = |name: &str| {
             let detail = format!("there is no account {name}: `hearsay account ls` lists the accounts");
             refuse(Problem::Missing, detail)
@@ -300,7 +304,7 @@ fn describe_remaining_role(name: &str, role: Role, cluster: &str) -> String {
 
 fn refuse_last_admin(name: &str) -> Result<Option<Refusal>> {
     let detail = format!("{name} is the last admin of all clusters with a password: make another one first");
-    Ok(Some(Refusal { problem: Problem::Conflict, detail }))
+    Ok(Some(Refusal::new(Problem::Conflict, detail)))
 }
 
 impl AccessChange {

@@ -11,7 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Ticket;
 use crate::model::digest::Digest;
+use crate::model::field::FieldError;
 use crate::model::{duration, text};
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, omit_none, plain_enum};
 use crate::services::repair::Layout;
 
 /// The upper limit for each of `ready`, `soak` and `timeout`.
@@ -89,7 +92,7 @@ pub enum Verb {
 /// The members of its stage to which a step applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Pass {
+pub(crate) enum Pass {
     /// Every member of the stage.
     #[default]
     All,
@@ -103,8 +106,11 @@ pub enum Pass {
     Last,
 }
 
-/// The treatment of the data that a removed service has left in a new member's storage.
+/// The treatment of the data that a removed service has left in a new member's storage. Without a choice, such data
+/// fails the operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "ServiceOldData", transform = plain_enum))]
 #[serde(rename_all = "kebab-case")]
 pub enum OldData {
     /// The member starts with that data.
@@ -130,15 +136,19 @@ pub struct Subject {
 
 /// The time limits and flags with which an operation runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub struct Manner {
     /// Time within which a member must be healthy after its start, or safe to stop.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub ready: Duration,
     /// Time for which a started member must stay healthy before the operation goes on.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub soak: Duration,
     /// Time limit for installing, and for initialising.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub timeout: Duration,
     /// True if the operation ignores `safe.sh` and an unfinished rollback. A `start` then lets members with lost
     /// storage copy from the others.
@@ -176,11 +186,14 @@ impl Manner {
     pub(crate) fn check(&self) -> Result<()> {
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
             if time > DURATION_MAX {
-                bail!("`{field}` is {}, and may be 1d", duration::format(time));
+                bail!(FieldError::about(
+                    field,
+                    format!("is {}, and may be 1d", duration::format(time))
+                ));
             }
         }
         if self.timeout.is_zero() {
-            Err(anyhow!("`timeout` is 0: use 1s or more"))
+            Err(FieldError::about("timeout", "is 0: use 1s or more").into())
         } else {
             Ok(())
         }
@@ -216,7 +229,7 @@ pub struct ServiceStep {
     pub operation: String,
     /// The members to which the step applies.
     #[serde(default)]
-    pub pass: Pass,
+    pub(crate) pass: Pass,
     /// The name of the member's folder by host, for members whose folder is not named after the role. A promotion
     /// changes the role but does not rename the folder.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -232,20 +245,20 @@ pub struct ServiceStep {
     pub env_file: Option<String>,
     /// For [`Verb::Hold`]: true if the promotion must not go on without a healthy primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub needs_handover: bool,
+    pub(crate) needs_handover: bool,
     /// For [`Verb::Allow`]: the members that leave, each as `HOST/ROLE`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub leaving: Vec<String>,
+    pub(crate) leaving: Vec<String>,
     /// All members of the service, in the steps of a start that may initialise storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub layout: Option<Layout>,
+    pub(crate) layout: Option<Layout>,
 }
 
 impl Verb {
     /// Returns whether the step's result is one of the [`Findings`](crate::services::repair::Findings), which all later
     /// steps of the job get.
     #[must_use]
-    pub fn has_finding(self) -> bool {
+    pub(crate) fn has_finding(self) -> bool {
         matches!(self, Self::Inspect | Self::Rescue)
     }
 
@@ -270,7 +283,7 @@ impl ServiceStep {
 
     /// Returns whether the step reports a result when it succeeds.
     #[must_use]
-    pub fn has_result(&self) -> bool {
+    pub(crate) fn has_result(&self) -> bool {
         self.verb.has_finding()
             || matches!(
                 (self.verb, self.pass),

@@ -8,13 +8,16 @@ use hearsay_control::model::digest::Digest;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::secret::SecretReferences;
 use hearsay_control::model::time::Time;
+#[cfg(test)]
+use hearsay_control::schema::ServiceSettings;
 use hearsay_control::services::stack::Settings;
 use hearsay_control::services::{self, Member, Report, Service, UnknownPromotion, Version, Wanted};
-use hearsay_web::{Parameters, Problem, Segment, gauge};
+use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::{ServicePath, VisibleRows};
 use crate::api::AppState;
+use crate::api::metrics::Metrics;
 use crate::service::access::Account;
 use crate::service::jobs::parse_job_id;
 use crate::service::services::OperationView;
@@ -25,7 +28,8 @@ use crate::store::readers::ReadKind;
 
 /// The status of a service.
 #[derive(Serialize)]
-pub(super) struct ServiceStatus {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Service"))]
+pub(crate) struct ServiceStatus {
     name: String,
     cluster: String,
     stack: String,
@@ -51,6 +55,7 @@ pub(super) struct ServiceStatus {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct MemberView {
     host: String,
     role: String,
@@ -72,7 +77,8 @@ struct MemberView {
 
 /// One numbered version of a service's settings.
 #[derive(Serialize)]
-pub(super) struct SettingsView {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceVersion"))]
+pub(crate) struct SettingsView {
     version: u32,
     stack: String,
     stack_version: String,
@@ -80,7 +86,9 @@ pub(super) struct SettingsView {
     env_file: Option<String>,
     /// The name of the secret that each of these variables gets.
     secrets: SecretReferences,
+    #[cfg_attr(test, schemars(with = "ServiceSettings"))]
     settings: Settings,
+    #[cfg_attr(test, schemars(with = "ServiceSettings"))]
     defaults: Settings,
     author: String,
     created_at: Time,
@@ -88,15 +96,20 @@ pub(super) struct SettingsView {
 
 /// The query parameter that selects a settings version. The default is the current version.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct SettingsVersionQuery {
+pub(crate) struct SettingsVersionQuery {
+    /// Default: the current one.
     version: Option<u32>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct HistoryQuery {
+pub(crate) struct HistoryQuery {
+    /// Number of the last operation of the page before.
     after: Option<u64>,
+    /// Longest list: 100 by default, and 1000 at most.
     limit: Option<u64>,
 }
 
@@ -277,26 +290,33 @@ pub(super) async fn show_operation(
     app.operation_view(&account, parse_job_id(&id)?).await.map(Json)
 }
 
-/// Appends a Prometheus gauge with the health of each member that should be running.
-pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text: &mut String) -> Result<(), Problem> {
+/// Adds a Prometheus gauge with the health of each member that should be running.
+pub(in crate::api) async fn add_metrics(
+    app: &Arc<App>,
+    account: &Account,
+    metrics: &mut Metrics,
+) -> Result<(), Problem> {
     let rows = VisibleRows::read(app, account).await?;
     let running = rows.services.iter().filter(|service| service.wanted == Wanted::Running);
 
-    // None of these names can contain a character that needs escaping in a Prometheus label.
     let health = running
         .flat_map(|service| service.members.iter().map(move |member| (service, member)))
         .filter(|(_, member)| !member.kept_down)
         .map(|(service, member)| {
             let MemberView { host, role, state, .. } = rows.member_view(app, service, member);
             let Service { cluster, name, .. } = service;
-            let labels = format!(r#"cluster="{cluster}",service="{name}",role="{role}",host="{host}""#);
+            let labels = [
+                ("cluster", cluster.clone()),
+                ("service", name.clone()),
+                ("role", role),
+                ("host", host),
+            ];
             (labels, usize::from(state == services::State::Healthy))
         });
 
-    gauge(
-        text,
+    metrics.add_gauges(
         "service_member_healthy",
-        "1 if the host is connected and reports the member healthy.",
+        "1 if the host is connected and reports the member healthy",
         health,
     );
     Ok(())
