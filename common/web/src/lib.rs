@@ -3,13 +3,11 @@
 #![forbid(unsafe_code)]
 
 mod extract;
-mod metrics;
 #[cfg(feature = "openapi")]
 pub mod openapi;
 mod page;
 mod problem;
 
 pub use extract::{Body, Parameters, Segment, parameter_text, raw_parameters};
-pub use metrics::gauge;
 pub use page::{PageFile, SHARED_FILES, page_routes};
 pub use problem::Problem;

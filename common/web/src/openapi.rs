@@ -30,7 +30,11 @@ impl Api {
     #[must_use]
     pub fn new(mut head: Value) -> Self {
         head["openapi"] = "3.0.3".into();
-        let settings = || SchemaSettings::openapi3().with_transform(RecursiveTransform(unwrap_description));
+        let settings = || {
+            SchemaSettings::openapi3()
+                .with_transform(RecursiveTransform(unwrap_description))
+                .with_transform(RecursiveTransform(use_standard_integers))
+        };
         Self {
             document: head,
             requests: settings().for_deserialize().into_generator(),
@@ -178,6 +182,13 @@ impl Operation<'_> {
         self
     }
 
+    /// Describes a header of the response 200.
+    pub fn response_header<T: JsonSchema>(&mut self, name: &str, description: &str) -> &mut Self {
+        let schema = schema_of::<T>(&mut self.api.responses);
+        self.response(200)["headers"][name] = json!({ "description": description, "schema": schema });
+        self
+    }
+
     /// Adds error responses that [`Api::problem`] has defined.
     pub fn fails(&mut self, names: &[&str]) -> &mut Self {
         for name in names {
@@ -226,6 +237,20 @@ fn unwrap_description(schema: &mut Schema) {
     }
 }
 
+/// OpenAPI knows only `int32` and `int64`. For any other format, some generators of clients take 32 bits.
+fn use_standard_integers(schema: &mut Schema) {
+    let format = match schema.get("format").and_then(Value::as_str) {
+        Some("int8" | "int16" | "uint8" | "uint16") => "int32",
+        Some("uint32") => {
+            schema.ensure_object().entry("maximum").or_insert(u32::MAX.into());
+            "int64"
+        }
+        Some("int" | "uint" | "uint64") => "int64",
+        _ => return,
+    };
+    schema.insert("format".into(), format.into());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -268,6 +293,7 @@ mod tests {
         let job = &document["components"]["schemas"]["Job"];
         assert_eq!(job["required"], json!(["ended_at"]));
         assert_eq!(job["properties"]["ended_at"]["type"], "integer");
+        assert_eq!(job["properties"]["ended_at"]["format"], "int64");
         assert_eq!(job["properties"]["ended_at"]["nullable"], true);
     }
 }

@@ -6,7 +6,7 @@ use hearsay_control::model::job::NewJob;
 use hearsay_control::schema::AnyOf;
 use hearsay_web::openapi::Api;
 
-use super::{Binary, COMMON_FAILURES, Details as _, RequestKey};
+use super::{Binary, COMMON_FAILURES, RequestKey};
 use crate::api::jobs::DryRunQuery;
 use crate::api::output::{JobStreamQuery, TaskLogQuery};
 use crate::service::fetched::FetchedFileQuery;

@@ -35,7 +35,7 @@ use std::path::Path;
 
 use hearsay_control::schema::{forbid_null, retain_fields};
 use hearsay_web::openapi::{Api, Operation};
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{JsonSchema, Schema};
 use serde_json::json;
 
 use super::jobs::DryRunQuery;
@@ -128,9 +128,6 @@ trait Details {
 
     /// Allows a request without the body that has been set.
     fn body_is_optional(&mut self) -> &mut Self;
-
-    /// Adds a header to the response with status 200.
-    fn response_header<T: JsonSchema>(&mut self, name: &str, description: &str) -> &mut Self;
 }
 
 impl Details for Operation<'_> {
@@ -142,13 +139,6 @@ impl Details for Operation<'_> {
 
     fn body_is_optional(&mut self) -> &mut Self {
         self.json()["requestBody"]["required"] = false.into();
-        self
-    }
-
-    fn response_header<T: JsonSchema>(&mut self, name: &str, description: &str) -> &mut Self {
-        let schema = T::json_schema(&mut SchemaGenerator::default());
-        let header = json!({ "description": description, "schema": schema });
-        self.json()["responses"]["200"]["headers"][name] = header;
         self
     }
 }
