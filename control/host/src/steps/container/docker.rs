@@ -6,6 +6,7 @@ use std::process::Command;
 use std::thread;
 
 use anyhow::{Context, Result, anyhow};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -208,13 +209,16 @@ pub(super) fn has_path(context: &mut StepContext, id: &str, path: &str) -> Resul
     }
 }
 
-/// Percent-encodes every byte of a text, for use in a URL.
+/// Encodes a text as one segment or value of a URL.
 pub(super) fn percent_encode(text: &str) -> String {
-    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
 /// Sends an HTTP request through `docker system dial-stdio`, which knows where the engine is. Returns the whole
 /// response, with its headers.
+///
+/// An HTTP library needs a connection, whereas a step's shell takes a command's whole input and returns its whole
+/// output. With HTTP/1.0, the engine sends no chunks and ends the connection.
 ///
 /// The command's input stays open until the command exits, which it does when the engine has responded. At the end of
 /// its input, it would close its half of the connection, and an engine with the containerd image store would then
