@@ -110,7 +110,7 @@ impl Stats {
     }
 }
 
-/// Hosts, a network between them, and virtual time. See the [module](self) for how to drive it.
+/// Hosts, a network between them, and virtual time. The module's comment says how to drive it.
 pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     /// The virtual time in nanoseconds.
     now: u64,
