@@ -12,6 +12,7 @@ extern crate alloc;
 use alloc::vec;
 use core::alloc::{GlobalAlloc, Layout};
 use core::cell::UnsafeCell;
+use core::ffi::c_void;
 use core::sync::atomic::{AtomicUsize, Ordering};
 
 use gossip_core::{Command, Config, Event, Input, Instant, Node, Setup};
@@ -137,7 +138,7 @@ static ALLOCATOR: Bump = Bump {
 /// # Safety
 /// The caller must meet the requirements of C's `memcpy`.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn memcpy(to: *mut u8, from: *const u8, len: usize) -> *mut u8 {
+unsafe extern "C" fn memcpy(to: *mut c_void, from: *const c_void, len: usize) -> *mut c_void {
     // SAFETY: the caller guarantees that both ranges are valid.
     unsafe { core::arch::asm!("rep movsb", inout("rcx") len => _, inout("rdi") to => _, inout("rsi") from => _) };
     to
@@ -146,7 +147,7 @@ unsafe extern "C" fn memcpy(to: *mut u8, from: *const u8, len: usize) -> *mut u8
 /// # Safety
 /// The caller must meet the requirements of C's `memmove`.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u8 {
+unsafe extern "C" fn memmove(to: *mut c_void, from: *const c_void, len: usize) -> *mut c_void {
     if (to as usize).wrapping_sub(from as usize) >= len {
         // SAFETY: the caller guarantees that both ranges are valid. `to` is not inside the source, so copying forwards
         // overwrites no byte before it is read.
@@ -154,8 +155,8 @@ unsafe extern "C" fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u
     }
 
     // The destination begins inside the source, so the bytes are copied backwards.
-    let end_to = to.wrapping_add(len).wrapping_sub(1);
-    let end_from = from.wrapping_add(len).wrapping_sub(1);
+    let end_to = to.wrapping_byte_add(len).wrapping_byte_sub(1);
+    let end_from = from.wrapping_byte_add(len).wrapping_byte_sub(1);
     // SAFETY: the caller guarantees that both ranges are valid. `cld` restores the direction flag.
     unsafe {
         core::arch::asm!("std", "rep movsb", "cld", inout("rcx") len => _, inout("rdi") end_to => _, inout("rsi") end_from => _);
@@ -166,7 +167,7 @@ unsafe extern "C" fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u
 /// # Safety
 /// The caller must meet the requirements of C's `memset`.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn memset(to: *mut u8, byte: i32, len: usize) -> *mut u8 {
+unsafe extern "C" fn memset(to: *mut c_void, byte: i32, len: usize) -> *mut c_void {
     // SAFETY: the caller guarantees that the range is valid.
     unsafe { core::arch::asm!("rep stosb", inout("rcx") len => _, inout("rdi") to => _, in("al") byte as u8) };
     to
@@ -175,7 +176,8 @@ unsafe extern "C" fn memset(to: *mut u8, byte: i32, len: usize) -> *mut u8 {
 /// # Safety
 /// The caller must meet the requirements of C's `memcmp`.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn memcmp(a: *const u8, b: *const u8, len: usize) -> i32 {
+unsafe extern "C" fn memcmp(a: *const c_void, b: *const c_void, len: usize) -> i32 {
+    let (a, b) = (a.cast::<u8>(), b.cast::<u8>());
     for i in 0..len {
         // SAFETY: the caller guarantees that both ranges are valid. The reads are volatile, so that the compiler does
         // not turn the loop into a call of `memcmp` itself.
@@ -190,7 +192,7 @@ unsafe extern "C" fn memcmp(a: *const u8, b: *const u8, len: usize) -> i32 {
 /// # Safety
 /// The caller must meet the requirements of C's `bcmp`.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn bcmp(a: *const u8, b: *const u8, len: usize) -> i32 {
+unsafe extern "C" fn bcmp(a: *const c_void, b: *const c_void, len: usize) -> i32 {
     // SAFETY: `memcmp` has the same requirements, which the caller meets.
     unsafe { memcmp(a, b, len) }
 }
