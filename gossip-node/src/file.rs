@@ -3,8 +3,9 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+pub use hearsay_base::aside::{keep_replaced, set_aside};
 use hearsay_base::atomic::{AtomicFile, folder_of};
 use hearsay_base::stored::is_missing;
 use rand::TryRng as _;
@@ -86,46 +87,12 @@ fn overwrite_in_place(path: &Path, text: &[u8]) -> io::Result<()> {
     file.set_len(text.len() as u64)
 }
 
-/// Renames an unreadable file to `NAME.unreadable-N`, with the first unused N, and returns that path.
-///
-/// # Errors
-/// Any error of the file system. The file then stays in place.
-pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
-    rename_numbered(path, "unreadable")
-}
-
-/// Renames a file that is about to be replaced to `NAME.replaced-N`, in the same way as [`set_aside`].
-///
-/// # Errors
-/// Any error of the file system. The file then stays in place.
-pub fn keep_replaced(path: &Path) -> io::Result<PathBuf> {
-    rename_numbered(path, "replaced")
-}
-
 /// Like [`keep_replaced`], but copies the file, so that the original keeps its owner and the links to it. The copy is
 /// accessible only to its owner.
 #[cfg(feature = "serf")]
-pub(crate) fn copy_replaced(path: &Path) -> io::Result<PathBuf> {
-    let target = unused_name(path, "replaced")?;
+pub(crate) fn copy_replaced(path: &Path) -> io::Result<std::path::PathBuf> {
+    let target = hearsay_base::aside::unused_name(path, "replaced")?;
     let mut bytes = Vec::new();
     io::copy(&mut open(path)?, &mut bytes)?;
     replace_atomically(&target, &bytes).map(|()| target)
-}
-
-fn rename_numbered(path: &Path, reason: &str) -> io::Result<PathBuf> {
-    let target = unused_name(path, reason)?;
-    fs::rename(path, &target).map(|()| target)
-}
-
-/// Returns the path `NAME.REASON-N` with the lowest N that does not exist yet.
-fn unused_name(path: &Path, reason: &str) -> io::Result<PathBuf> {
-    let mut number = 1_u64;
-    loop {
-        let target = path.with_added_extension(format!("{reason}-{number}"));
-        match target.symlink_metadata() {
-            Ok(_) => number += 1,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(target),
-            Err(error) => return Err(error),
-        }
-    }
 }

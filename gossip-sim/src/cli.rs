@@ -1,8 +1,10 @@
 //! The command line of `gossip-sim`.
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use gossip_core::Keyring;
 
 use crate::commands;
 
@@ -39,8 +41,14 @@ enum CliCommand {
     Kernel(commands::kernel::KernelCommand),
 }
 
+/// The agent's reader of key files, which the program passes in.
+///
+/// If this library named `gossip_node` itself, it would link that crate's copies of the core's generic functions. Those
+/// are optimised for size, and a simulation would take a sixth longer.
+pub type ReadKeyring = fn(&Path) -> anyhow::Result<Keyring>;
+
 /// Runs the command in the arguments of this process.
-pub fn main() -> ExitCode {
+pub fn main(read_keyring: ReadKeyring) -> ExitCode {
     let result = match Cli::parse().command {
         CliCommand::Kernel(task) => commands::kernel::run(task),
         CliCommand::Rounds(arguments) => commands::rounds::run(&arguments),
@@ -48,8 +56,8 @@ pub fn main() -> ExitCode {
         CliCommand::Fanouts(arguments) => commands::fanouts::run(&arguments),
         CliCommand::Cost(arguments) => commands::cost::run(&arguments),
         CliCommand::Ladder(arguments) => Ok(commands::ladder::run(&arguments)),
-        CliCommand::Inputs(arguments) => commands::inputs::run(&arguments),
-        CliCommand::Latency(arguments) => commands::latency::run(&arguments),
+        CliCommand::Inputs(arguments) => commands::inputs::run(&arguments, read_keyring),
+        CliCommand::Latency(arguments) => commands::latency::run(&arguments, read_keyring),
         CliCommand::Gate(arguments) => Ok(commands::gate::run(&arguments)),
         CliCommand::Run(arguments) => commands::run::run(&arguments),
         CliCommand::Rerun(arguments) => commands::rerun::run(&arguments),

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod aside;
 pub mod atomic;
 pub mod log_lines;
 #[cfg(feature = "pem")]

@@ -101,7 +101,7 @@ fn find_regressions(arguments: &GateArguments) -> anyhow::Result<Vec<String>> {
     }
 
     if path.exists() && !gossip_plan::file::read(&path).is_ok_and(|bytes| Table::read(&bytes).is_ok()) {
-        let backup = gossip_node::set_aside(&path).with_context(name)?;
+        let backup = hearsay_base::aside::set_aside(&path).with_context(name)?;
         output::warn(&format!(
             "the old table is unreadable: set aside as {}",
             backup.display()

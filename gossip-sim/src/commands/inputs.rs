@@ -15,6 +15,7 @@ use gossip_core::Key;
 use gossip_core::recording::Reader;
 use netem::spec::Span;
 
+use crate::cli::ReadKeyring;
 use crate::inputs::recordings;
 use crate::inputs::replay::{End, play};
 use crate::inputs::show::Trace;
@@ -44,13 +45,8 @@ pub(crate) struct InputsArguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &InputsArguments) -> anyhow::Result<ExitCode> {
-    let keys = arguments
-        .keyring
-        .as_deref()
-        .map(read_keys)
-        .transpose()?
-        .unwrap_or_default();
+pub(crate) fn run(arguments: &InputsArguments, read_keyring: ReadKeyring) -> anyhow::Result<ExitCode> {
+    let keys = read_keys(arguments.keyring.as_deref(), read_keyring)?;
     let paths = recordings(&arguments.path).with_context(|| arguments.path.display().to_string())?;
 
     let mut out = BufWriter::new(io::stdout().lock());
@@ -144,9 +140,8 @@ fn replay_recording(
     Ok(end)
 }
 
-/// Reads all keys of a keyring file.
-pub(super) fn read_keys(path: &Path) -> anyhow::Result<Vec<Key>> {
-    gossip_node::keyring_file::read(path)
-        .map(|keyring| keyring.keys().to_vec())
-        .map_err(anyhow::Error::from)
+/// Reads all keys of a keyring file, if there is one.
+pub(super) fn read_keys(path: Option<&Path>, read_keyring: ReadKeyring) -> anyhow::Result<Vec<Key>> {
+    let keyring = path.map(read_keyring).transpose()?;
+    Ok(keyring.map_or_default(|keyring| keyring.keys().to_vec()))
 }

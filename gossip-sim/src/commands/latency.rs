@@ -12,6 +12,7 @@ use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
 use netem::spec::Span;
 
+use crate::cli::ReadKeyring;
 use crate::inputs::latency::{Collected, Measured, quantiles};
 use crate::inputs::recordings;
 
@@ -35,15 +36,10 @@ pub(crate) struct LatencyArguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &LatencyArguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: &LatencyArguments, read_keyring: ReadKeyring) -> anyhow::Result<ExitCode> {
     refuse_drifting_clocks(&arguments.path)?;
 
-    let keys = arguments
-        .keyring
-        .as_deref()
-        .map(super::inputs::read_keys)
-        .transpose()?
-        .unwrap_or_default();
+    let keys = super::inputs::read_keys(arguments.keyring.as_deref(), read_keyring)?;
     let mut collected = Collected::default();
     let paths = recordings(&arguments.path).with_context(|| arguments.path.display().to_string())?;
     if let Some(out) = &arguments.out {
