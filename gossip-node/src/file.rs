@@ -1,7 +1,7 @@
 //! Safe operations on files that a user names, such as key files: opening them, replacing their contents, and moving a
 //! file aside so that it is not lost when it is unreadable or about to be replaced.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
