@@ -76,7 +76,7 @@ pub struct NewBatch {
     /// The hosts, as for a stage.
     pub on: Select,
     /// Program and arguments. `{}` in an argument stands for the item, which is also in `HEARSAY_ITEM`.
-    #[cfg_attr(feature = "schema", schemars(length(min = 1), example = ["factor", "{}"]))]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1), example = vec!["factor", "{}"]))]
     pub command: Vec<String>,
     /// The number of items, if the items are the numbers from 0 to `count - 1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
