@@ -1,5 +1,4 @@
-//! Safe operations on files that a user names, such as key files: opening them, replacing their contents, and moving a
-//! file aside so that it is not lost when it is unreadable or about to be replaced.
+//! Safe operations on files that a user names, such as key files: opening them, and replacing their contents.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};

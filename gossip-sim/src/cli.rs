@@ -1,12 +1,11 @@
 //! The command line of `gossip-sim`.
 
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use gossip_core::Keyring;
 
 use crate::commands;
+pub use crate::commands::inputs::ReadKeyring;
 
 /// Runs gossip-core in virtual time.
 #[derive(Debug, Parser)]
@@ -40,12 +39,6 @@ enum CliCommand {
     #[command(subcommand)]
     Kernel(commands::kernel::KernelCommand),
 }
-
-/// The agent's reader of key files, which the program passes in.
-///
-/// If this library named `gossip_node` itself, it would link that crate's copies of the core's generic functions. Those
-/// are optimised for size, and a simulation would take a sixth longer.
-pub type ReadKeyring = fn(&Path) -> anyhow::Result<Keyring>;
 
 /// Runs the command in the arguments of this process.
 pub fn main(read_keyring: ReadKeyring) -> ExitCode {

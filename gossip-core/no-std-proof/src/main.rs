@@ -177,7 +177,8 @@ unsafe extern "C" fn memset(to: *mut c_void, byte: i32, len: usize) -> *mut c_vo
 /// The caller must meet the requirements of C's `memcmp`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn memcmp(a: *const c_void, b: *const c_void, len: usize) -> i32 {
-    let (a, b) = (a.cast::<u8>(), b.cast::<u8>());
+    let a = a.cast::<u8>();
+    let b = b.cast::<u8>();
     for i in 0..len {
         // SAFETY: the caller guarantees that both ranges are valid. The reads are volatile, so that the compiler does
         // not turn the loop into a call of `memcmp` itself.

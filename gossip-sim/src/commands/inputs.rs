@@ -11,11 +11,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use gossip_core::Key;
 use gossip_core::recording::Reader;
+use gossip_core::{Key, Keyring};
 use netem::spec::Span;
 
-use crate::cli::ReadKeyring;
 use crate::inputs::recordings;
 use crate::inputs::replay::{End, play};
 use crate::inputs::show::Trace;
@@ -139,6 +138,12 @@ fn replay_recording(
     );
     Ok(end)
 }
+
+/// The agent's reader of key files, which the program passes in.
+///
+/// If this library named `gossip_node` itself, it would link that crate's copies of the core's generic functions. Those
+/// are optimised for size, and a simulation would take a sixth longer.
+pub type ReadKeyring = fn(&Path) -> anyhow::Result<Keyring>;
 
 /// Reads all keys of a keyring file, if there is one.
 pub(super) fn read_keys(path: Option<&Path>, read_keyring: ReadKeyring) -> anyhow::Result<Vec<Key>> {
