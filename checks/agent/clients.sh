@@ -8,7 +8,7 @@ program=$(realpath "$1")
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 # shellcheck source=checks/lib/demo.sh
 . "$repository/checks/lib/demo.sh"
-example=$repository/docs/control/example
+example=$repository/examples/update
 use_program "$program"
 agents=()
 end_all() {

@@ -7,7 +7,7 @@ from typing import Any
 from lib.harness import Failure, call, proc_files, run
 
 # A service with hooks.
-EXAMPLE = Path(__file__).resolve().parents[2] / "docs/control/example"
+EXAMPLE = Path(__file__).resolve().parents[2] / "examples/update"
 
 
 class Demo:

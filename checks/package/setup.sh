@@ -175,7 +175,7 @@ test_compose() {
     step 'compose: the example'
     mkdir bin
     ln -s "$program" bin/hearsay
-    PATH=$work/bin:$PATH says 'All 3 hosts run 1.0 again' "$packaging/../docs/control/example/run.sh" h2
+    PATH=$work/bin:$PATH says 'All 3 hosts run 1.0 again' "$packaging/../examples/update/run.sh" h2
 
     step 'compose: repeat, with another password'
     before=$(enrolments) started=$(containers)
