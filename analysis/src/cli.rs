@@ -127,6 +127,10 @@ pub struct CompareArguments {
     out: Option<PathBuf>,
     /// Exit with 1 if B is slower than A: the whole 95 % interval of the ratio of their times is beyond this, such
     /// as 10%. Needs three clusters on each side. Any error then exits with 2.
+    ///
+    /// It also exits with 1 if the median event of one of B's clusters is unfinished. It exits with 2 if two clusters
+    /// of a side have the same seed, a median event of A is unfinished, a result is incomplete, or a side mixes results
+    /// of release 0.1.4 with newer ones.
     #[arg(long, value_name = "PERCENT", allow_hyphen_values = true)]
     fail_if_slower: Option<Tolerance>,
     /// Exit with 1 if B has any unfinished event, even if A has as many. Any error then exits with 2. By default, B
@@ -184,9 +188,13 @@ enum AnalysisCommand {
         #[command(flatten)]
         csv_files: CsvArguments,
     },
-    /// Draws the figures of FINDINGS.md: informed.svg, rounds.svg, cost.svg.
+    /// Draws the figures of the findings: informed.svg, rounds.svg, cost.svg.
     Answer {
         /// Folder with containers.csv, rounds.csv and cost.csv.
+        ///
+        /// containers.csv is a result's curves.csv, of which the first setting is drawn. rounds.csv has the columns
+        /// `strategy,loss,nodes,rounds,low,high`, and cost.csv has `strategy,loss,all_know_ms,low_ms,high_ms,datagrams`.
+        /// `loss` is a probability.
         tables: PathBuf,
         /// Output folder.
         #[arg(long, value_name = "DIR")]
@@ -256,7 +264,7 @@ fn write_report(result: &Path, out: Option<&Path>, options: Options) -> anyhow::
     check_complete(&study.experiment)
 }
 
-/// Draws the figures of `FINDINGS.md`, and prints their paths.
+/// Draws the figures of `docs/lab/findings.md`, and prints their paths.
 fn run_answer(tables: &Path, out: &Path, titles: Titles) -> anyhow::Result<()> {
     for path in crate::answer::write(tables, out, titles)? {
         let _ = writeln!(std::io::stdout(), "{}", path.display());
@@ -359,4 +367,9 @@ fn print_comparison(compared: &Comparison, verdicts: &[String], page: &Path) -> 
         writeln!(out, "{verdict}")?;
     }
     writeln!(out, "comparison: {}", page.display())
+}
+
+#[test]
+fn the_reference_of_commands_is_current() {
+    hearsay_reference::assert_commands_are_current(<AnalysisArguments as clap::CommandFactory>::command());
 }

@@ -67,3 +67,9 @@ pub fn main(read_keyring: ReadKeyring) -> ExitCode {
         ExitCode::FAILURE
     })
 }
+
+#[test]
+#[cfg(not(feature = "control"))]
+fn the_reference_of_commands_is_current() {
+    hearsay_reference::assert_commands_are_current(<Cli as clap::CommandFactory>::command());
+}

@@ -83,3 +83,9 @@ fn run() -> Result<ExitCode, Error> {
     runtime.shutdown_background();
     result.map(|()| ExitCode::SUCCESS)
 }
+
+#[test]
+#[cfg(feature = "default")]
+fn the_reference_of_commands_is_current() {
+    hearsay_reference::assert_commands_are_current(<FullCommandLine as clap::CommandFactory>::command());
+}

@@ -48,14 +48,30 @@ const URL_FROM_ENVIRONMENT: &str = "-";
 )]
 enum HomeSubcommand {
     /// Run the home: MQTT broker, database, APIs and web UI
+    ///
+    /// When it is ready, it prints one line of JSON with its addresses `http`, `grpc` and `mqtt`. Port 0 picks a free
+    /// port. It logs to standard error, and includes the owner's key only on a terminal. On SIGTERM or SIGINT, it saves
+    /// everything and exits with 0.
+    ///
+    /// It does not start if its database is damaged, was written by a newer release, or is missing from a folder in
+    /// which a module has run.
     Module(module::ModuleOptions),
     /// Serve many homes: access from outside, and a second copy of their history
+    ///
+    /// By default one process has all roles, and uses SQLite and its own memory. After SIGTERM and --drain-delay, it
+    /// gives open requests 14 s, and exits within 20 s. A second signal ends it at once.
     Provider(Box<provider::ProviderOptions>),
     /// List and manage the homes of a provider
+    ///
+    /// On another machine, pass --url, --trust and the content of the provider's file operator-key. --url is also
+    /// needed if the provider has --certificate, or if the folder is that of a process without the gateway role.
     Homes(homes::HomesOptions),
     /// List devices with their points and values
     Devices(client::ClientOptions),
     /// Set a point, and wait until the device confirms it
+    ///
+    /// It exits with 1 unless the command is confirmed, so always for an action such as a button. If the connection is
+    /// lost, it names the command's id: repeat the command with that --id.
     Set {
         #[command(flatten)]
         set: client::SetArguments,
@@ -70,8 +86,17 @@ enum HomeSubcommand {
         options: client::ClientOptions,
     },
     /// Write the database and the secrets to one new file, even while the server runs
+    ///
+    /// The file is SQLite with mode 0600, and is never replaced. It lacks the server's options, the files that they
+    /// name, the stores of --series, and the files NAME.replaced-N.
     Backup(BackupArguments),
     /// Restore a backup into a folder that has no database, or a provider's into PostgreSQL
+    ///
+    /// It checks the backup, and exits with 1 if that is damaged. A secret in the folder that differs from the backup's
+    /// is kept as NAME.replaced-N. Keys other than the owner's are refused until they are confirmed.
+    ///
+    /// With --database, it copies and counts all rows in one transaction, and refuses a database that has tables.
+    /// Without that flag it writes SQLite, even if HEARSAY_HOME_DATABASE is set.
     Restore {
         #[command(flatten)]
         backup: BackupArguments,
@@ -80,6 +105,9 @@ enum HomeSubcommand {
         database: Option<String>,
     },
     /// Measure a provider with simulated homes, which are deleted afterwards
+    ///
+    /// The homes have real uplinks, get commands, and have a part of their history read back. It exits with 1 after any
+    /// loss or error. If it is killed, its homes remain, with names that start with `load-`.
     Load(load::LoadOptions),
 }
 
@@ -165,4 +193,9 @@ fn the_command_line_is_consistent() {
             .to_string()
     };
     assert_eq!(report(flags::command_outline()), report(HomeSubcommand::command()));
+}
+
+#[test]
+fn the_reference_of_commands_is_current() {
+    hearsay_reference::assert_commands_are_current(<HomeSubcommand as clap::CommandFactory>::command());
 }

@@ -38,13 +38,21 @@ enum MasterCommand {
         /// The plan's file.
         plan: PathBuf,
     },
-    /// Runs a network that loses and delays the UDP datagrams of any program.
+    /// Runs a network that loses and delays the packets of any program.
     ///
-    /// It makes a parent interface for macvlan interfaces in VEPA mode, and reflects their frames. This needs root.
+    /// It makes the interface `hsr0`, a parent for macvlan interfaces in VEPA mode, and reflects their frames. This
+    /// needs root. The faults apply once to each IP packet between two hosts, so a round trip suffers them twice.
+    ///
+    /// For containers: `docker network create -d macvlan -o parent=hsr0 -o macvlan_mode=vepa --subnet 10.79.0.0/24
+    /// faulty`. For the network namespace `a`: `ip link add link hsr0 name eth0 netns a type macvlan mode vepa`.
+    ///
+    /// At its end it prints what was asked for and what it did, and removes `hsr0` with the attached interfaces. Remove
+    /// a Docker network yourself.
     Reflect {
         #[command(flatten)]
         options: reflector::standalone::Options,
-        /// Name of this reflector. Those of different instances can run at the same time.
+        /// Name of this reflector. Reflectors and experiments of different instances can run at the same time. The
+        /// reflector prints the name of its interface.
         #[arg(long, default_value = Instance::DEFAULT, value_parser = Instance::parse)]
         instance: Instance,
     },
@@ -57,7 +65,7 @@ enum MasterCommand {
 pub struct StandbyArguments {
     #[command(flatten)]
     options: standby::Options,
-    /// The agent's program [default: the one beside this program]
+    /// The node's program [default: the one beside this program]
     #[arg(long, env = "HEARSAY_NODE")]
     node_binary: Option<PathBuf>,
 }
@@ -136,7 +144,8 @@ struct RunArguments {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum BackendName {
-    /// Docker if an engine answers, local processes otherwise.
+    /// Docker if it can be used. Otherwise local processes, or network namespaces for faults in the network. A plan
+    /// with a program or an application uses Docker only if it names an `image`.
     Auto,
     /// Containers on a macvlan network.
     Docker,
@@ -303,7 +312,7 @@ fn describe_backends(plan: &Plan) -> String {
         let verdict = match plan.obstacle_on(backend) {
             Some(reason) => format!("no: {reason}"),
             None if backend == BackendKind::Sim && plan.has_programs() => {
-                "yes, if each program is clocked (docs/lab/virtual-time.md)".to_owned()
+                "yes, if each program is clocked (docs/lab/programs.md)".to_owned()
             }
             None => "yes".to_owned(),
         };
@@ -320,4 +329,9 @@ fn raise_file_limit() {
         Resource::Nofile,
         Rlimit { current: limit.maximum, maximum: limit.maximum },
     );
+}
+
+#[test]
+fn the_reference_of_commands_is_current() {
+    hearsay_reference::assert_commands_are_current(<Cli as clap::CommandFactory>::command());
 }
