@@ -16,6 +16,7 @@ use crate::output;
 pub(crate) enum AccountCommand {
     /// Add an account, with a password from standard input.
     Add {
+        /// Name of the account.
         name: String,
         /// Role: viewer, operator, admin, or none for an account that only runs the schedules that it is allowed.
         #[arg(long, default_value = "viewer")]
@@ -31,13 +32,18 @@ pub(crate) enum AccountCommand {
     Ls,
     /// Change a password, which ends the account's logins and tokens. Unless you are an admin, it asks for the old one.
     Password {
+        /// Name of the account.
         name: String,
         /// Leave the account's tokens for programs valid.
         #[arg(long)]
         keep_tokens: bool,
     },
     /// Change the role of an account in a cluster.
+    ///
+    /// The change is refused if another of its roles would keep the right that it takes away. The last admin of all
+    /// clusters with a password can neither lose that role nor be removed.
     Role {
+        /// Name of the account.
         name: String,
         /// Role: viewer, operator, admin or none.
         role: String,
@@ -48,6 +54,7 @@ pub(crate) enum AccountCommand {
     /// Let accounts log in again after a restore, with the roles and passwords of the backup.
     #[command(group = clap::ArgGroup::new("accounts").required(true))]
     Confirm {
+        /// Names of the accounts.
         #[arg(group = "accounts")]
         names: Vec<String>,
         /// All that are held.
@@ -55,7 +62,10 @@ pub(crate) enum AccountCommand {
         all: bool,
     },
     /// Remove an account with its tokens. Its jobs go on.
-    Rm { name: String },
+    Rm {
+        /// Name of the account.
+        name: String,
+    },
 }
 
 /// An account as the server's API lists it.

@@ -54,6 +54,9 @@ pub(super) struct LaunchFlags {
     #[arg(long, value_name = "FILE")]
     script: Option<PathBuf>,
     /// Read standard input, up to 128 KiB, and give it to the command on each host.
+    ///
+    /// Input without this flag is refused, and so is an empty pipe with it, because a command such as `tee` would erase
+    /// its file.
     #[arg(long)]
     stdin: bool,
     /// Leave standard input unread, as in a loop that reads it itself.
@@ -66,6 +69,9 @@ pub(super) struct LaunchFlags {
     #[arg(long, value_name = "DIR")]
     cwd: Option<String>,
     /// Environment variable, which only the command sees. NAME alone passes on the local one. May be repeated.
+    ///
+    /// The server keeps it encrypted with the job, for `job retry`. NAME alone also keeps the value out of your shell's
+    /// history.
     #[arg(long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
     /// Like --env, and its value is replaced by *** in the output. May be repeated.

@@ -16,6 +16,10 @@ use crate::output;
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobCommand {
     /// Submit the job of a file, and follow it to its end.
+    ///
+    /// If the file has the table `parameters`, `{{name}}` in its strings stands for a parameter, and `{{{{` for `{{`.
+    /// Where a shell would read a value, it may have only letters, digits and `_-.,:=@%+/`. CRLF, a byte order mark and
+    /// UTF-16 make no difference.
     #[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with_all(["dry_run", "group", "quiet"]))))]
     Submit {
         /// The file (TOML): the keys of the server's API. `from` and `script_file` name local files.
@@ -38,25 +42,40 @@ pub(crate) enum JobCommand {
     /// List jobs, the newest first.
     Ls(job_list::JobListArguments),
     /// Show a job with its commands and the state of each host.
-    Show { id: JobId },
+    Show {
+        /// Number of the job.
+        id: JobId,
+    },
     /// Print the output of a job.
     Log(job_log::JobLogArguments),
     /// Print the output of a job, wait for its end, and exit as it did. Ctrl-C does not cancel it.
     Follow {
+        /// Number of the job.
         id: JobId,
         #[command(flatten)]
         style: OutputStyle,
     },
     /// Cancel a job. Its commands end within some seconds.
-    Cancel { id: JobId },
+    Cancel {
+        /// Number of the job.
+        id: JobId,
+    },
     /// Erase ended jobs with their commands, secrets and output. The history keeps who ran them where.
+    ///
+    /// The job's --key stays in use, backups keep their copy, and its artifacts stay until `artifact rm`. The jobs of a
+    /// batch, and that of an update that can still be rolled back, are refused.
     Rm {
+        /// Numbers of the jobs.
         #[arg(required = true, value_name = "ID")]
         ids: Vec<JobId>,
     },
     /// Start a new job for what an ended one did not do.
+    ///
+    /// It takes the hosts that have failed, from their failed stage on, and those that did not start. A job can be
+    /// retried once, and not if it belongs to an update, a service or a batch.
     #[command(mut_arg("group", |it| it.requires("follow")), mut_arg("quiet", |it| it.requires("follow")))]
     Retry {
+        /// Number of the job.
         id: JobId,
         /// Follow the new job to its end, and exit as it did. Default: only print its number.
         #[arg(long)]

@@ -14,6 +14,7 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with("group"))))]
 pub(crate) struct JobLogArguments {
+    /// Number of the job.
     id: JobId,
     /// Only this host. The output of one host is printed as it is, without the host's name.
     #[arg(long)]

@@ -19,7 +19,7 @@ pub(crate) struct HostLabelArguments {
     /// A host, or a choice as for `hearsay exec`, such as 'web-*' or role=db.
     #[arg(value_name = "HOSTS")]
     name: String,
-    /// Labels to set. The others stay.
+    /// Labels to set. The others stay. A host may have 64.
     #[arg(value_name = "KEY=VALUE", required_unless_present_any = ["add", "remove", "replace"])]
     labels: Vec<String>,
     /// The same as a label without this flag. May be repeated.

@@ -45,6 +45,13 @@ use crate::error::Error;
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminCommand {
     /// Log in to a server. The other commands for hosts and jobs then use it.
+    ///
+    /// The password is read from standard input. The login is valid for 30 days. It is saved in the file that
+    /// HEARSAY_LOGIN names, by default hearsay/login.toml in your configuration folder.
+    ///
+    /// Without --ca or --fingerprint, the system's authorities must confirm the certificate. Otherwise a terminal shows
+    /// its fingerprint, and the login pins it. A new login to the same address must satisfy the trust of the old one.
+    /// Revocation is not checked, and redirects are not followed.
     Login(login::LoginArguments),
     /// End the login at the server, and remove its file.
     Logout(login::LogoutArguments),
@@ -54,13 +61,44 @@ pub(crate) enum AdminCommand {
     #[command(subcommand)]
     Host(host::HostCommand),
     /// Run a command on hosts, and print its output. Ctrl-C cancels it.
+    ///
+    /// Ctrl-C and SIGTERM cancel the job. A lost terminal or connection does not: the command tries to reconnect for 60
+    /// s. If standard output is closed, as by `| head`, a job without --parallel is cancelled.
+    ///
+    /// Standard output and standard error of a host form one stream. Escape sequences are removed from it. `hearsay job
+    /// log ID --host NAME` writes the exact bytes into a pipe or file. With --json, each task has `output` and
+    /// `output_missing_bytes`, and `output_base64` if it is not UTF-8. --group, --quiet and --json hold at most 256
+    /// MiB.
+    ///
+    /// Exit codes: 0 if the job has succeeded. 1 if it has failed, was cancelled or refused, or if the response was
+    /// lost. 2 for wrong arguments or an unreadable local file. 3 if the server cannot be reached. 4 if the job has
+    /// succeeded, but a part of its output is missing.
     Exec(Box<exec::ExecArguments>),
     /// Run a command for each of many items, on whichever host is free.
     #[command(subcommand)]
     Batch(batch::BatchCommand),
     /// Copy a file or folder to hosts.
+    ///
+    /// The content of a folder is merged into the folder at the hosts, as by `rsync -rl`. New entries get their local
+    /// mode, less the set-ID and sticky bits and write permission for group and others. Existing folders keep their
+    /// mode and owner. Times are not copied, hard links become separate files, and devices, sockets and pipes are
+    /// refused. So is a folder where a file belongs, or the reverse.
+    ///
+    /// A folder is packed in TMPDIR, and each host needs room for twice its size. Its files are renamed one by one, so
+    /// a reader may briefly see old and new ones.
+    ///
+    /// An empty pipe is refused: `put /dev/null` empties a file. A pipe whose writer has failed midway cannot be told
+    /// from a complete one.
     Put(Box<put::PutArguments>),
     /// Copy files or folders from hosts.
+    ///
+    /// A host that fails does not stop the others. A growing file is copied up to its length at the start, and one that
+    /// is rewritten meanwhile fails. The copy has the mode of the original, less the umask, the set-ID bits and write
+    /// permission for group and others. Owners and times are not copied. Sockets, pipes and devices in a folder are
+    /// skipped with a warning.
+    ///
+    /// With --json, each host has a line with `host` and either `error` or `path`, `size` and `sha256`. For a folder or
+    /// a pattern, `files` takes the place of `sha256`.
     Get(get::GetArguments),
     /// Restart machines, all at once without --parallel, and wait until they are back.
     Reboot(reboot::RebootArguments),
@@ -104,6 +142,10 @@ pub(crate) enum AdminCommand {
     #[command(subcommand)]
     Demo(demo::DemoCommand),
     /// Print what happened: who did what, and which hosts came and went.
+    ///
+    /// The history keeps 90 days. It has each login with the caller's address, which behind a proxy is the proxy's. A
+    /// failed login with a name that no account has is recorded as (unknown), since that may be a password. After ten
+    /// failures in a minute, further ones are only counted.
     History(history::HistoryArguments),
 }
 

@@ -31,7 +31,12 @@ const TERMINAL_LINE_BYTES_MAX: usize = 4095;
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretCommand {
     /// Add a secret or change its value, which is read from standard input. Tasks that start later get the new value.
+    ///
+    /// A value may have 64 KiB, in UTF-8 or in UTF-16 with a byte order mark, and no NUL. A terminal takes one line of
+    /// less than 4,095 bytes. It needs the role admin in the old and the new clusters. All clusters share one set of
+    /// names.
     Set {
+        /// Name of the secret: up to 64 letters, digits, `-`, `_` and `.`.
         name: String,
         /// Cluster whose hosts may get it, or '*' for all. May be repeated, and replaces the former list. Default: as
         /// before. A new secret needs it if there are several clusters.
@@ -47,7 +52,13 @@ pub(crate) enum SecretCommand {
     /// List the secrets that you may use, without their values.
     Ls,
     /// Remove a secret. Tasks that need it then fail without running.
-    Rm { name: String },
+    ///
+    /// Commands and members of services that are running keep the value. A service that uses it then accepts only
+    /// `stop`, `rm`, and a `set` that drops the variable. The waiting items of a batch are cancelled.
+    Rm {
+        /// Name of the secret: up to 64 letters, digits, `-`, `_` and `.`.
+        name: String,
+    },
 }
 
 /// A secret as the server's API lists it.

@@ -25,13 +25,22 @@ const JOB_NAME_CHARS_MAX: usize = 60;
 pub(crate) struct TargetFlags {
     /// Hosts, separated by commas: all, web-*, h[1-3], label=value, cluster=NAME or @FILE. &TERM restricts the choice,
     /// and !TERM excludes hosts: 'role=web,&env=test,!h3'.
+    ///
+    /// The terms without & or ! form a union, which is `all` if there are none. The others narrow it, wherever they
+    /// stand. With `&env=test|env=dev`, a host must match either. Ranges include their end: `h[01:10]`, `h[1,4-6]`,
+    /// `db-[a-c]`. An @FILE has terms between line ends, blanks, commas or semicolons, and # begins a comment.
+    ///
+    /// A term that matches no host is an error, also after !, because a mistyped exclusion would widen the choice.
     #[arg(long, value_name = "HOSTS")]
     #[allow(rustdoc::broken_intra_doc_links, reason = "this is the help text")]
     on: String,
-    /// Number of hosts that do it at once, or a percentage such as 25%. 0: all.
+    /// Number of hosts that do it at once, or a percentage such as 25%, which is rounded down to at least one. 0: all.
     #[arg(long, default_value = "0", value_name = "NUMBER")]
     parallel: Parallel,
     /// Number of hosts that may fail while the job still succeeds. See also --keep-going.
+    ///
+    /// Those hosts still run the later stages. With --keep-going they do not, and the job fails, but stops only after
+    /// more failures than this in a stage.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     tolerate: u32,
     /// Run on all hosts although some fail. The job then fails, and `job retry` takes those hosts.

@@ -13,6 +13,8 @@ use crate::output;
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
     /// Print a login for a program. Save it as a file that only the program can read, and name that with HEARSAY_LOGIN.
+    ///
+    /// A token cannot change accounts, give grants or make tokens. The file trusts the same certificates as your login.
     Add {
         /// Time for which it can be used.
         #[arg(long, default_value = "90d", value_name = "TIME")]
@@ -29,14 +31,18 @@ pub(crate) enum TokenCommand {
     /// Make tokens valid again after a restore. Their accounts must be confirmed too.
     #[command(group = clap::ArgGroup::new("tokens").required(true))]
     Confirm {
+        /// Numbers of the tokens.
         #[arg(group = "tokens")]
         ids: Vec<u64>,
         /// All that are held.
         #[arg(long, group = "tokens")]
         all: bool,
     },
-    /// Remove one.
-    Rm { id: u64 },
+    /// Remove a login or token. The schedules of its account go on running.
+    Rm {
+        /// Number of the token, as `hearsay token ls` shows it.
+        id: u64,
+    },
 }
 
 /// A token as the API lists it. It either belongs to an account, or lets hosts join a cluster.

@@ -31,12 +31,19 @@ pub(crate) struct ServerArguments {
     #[arg(long, value_name = "DIR", required = true)]
     data: Option<PathBuf>,
     /// Database of PostgreSQL, such as postgres://hearsay:PASSWORD@db1/hearsay, in place of the one in the folder.
+    ///
+    /// Prefer the variable, since `ps` shows the flag. The URL has the form and most parameters of libpq, and may name
+    /// several hosts with `target_session_attrs`. A Unix socket is `postgres:///hearsay?host=/run/postgresql`.
+    ///
+    /// On another machine, `sslmode` is verify-full by default, with the authorities of `sslrootcert` or else the
+    /// system's. A password file and a client certificate count only if `passfile`, `sslcert` and `sslkey` name them.
+    /// The variables PG..., `service`, `require_auth`, revocation lists and keys with a passphrase are not supported.
     #[arg(long, value_name = "URL", env = "HEARSAY_DATABASE", hide_env_values = true)]
     database: Option<String>,
     /// Address of the API for people and programs. Other machines get encrypted connections only.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7480", env = "HEARSAY_HTTP")]
     http: SocketAddr,
-    /// Address for agents.
+    /// Address for agents: TCP for their sessions, and UDP for gossip.
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:7481", env = "HEARSAY_LISTEN")]
     listen: SocketAddr,
     /// Name or address at which hosts reach --listen, for join tokens and gossip. With a DNS name the server can move.
@@ -47,6 +54,9 @@ pub(crate) struct ServerArguments {
     #[arg(long, env = "HEARSAY_PLAIN_HTTP", value_parser = BoolishValueParser::new())]
     plain_http: bool,
     /// Certificate of the API, a file in the format PEM. SIGHUP reads it again. Default: one that the server makes.
+    ///
+    /// The certificates of its issuers may follow it. Hosts do not use it. After SIGHUP, the old one stays in use if
+    /// the new one is unreadable, lacks its key or is not valid now.
     #[arg(long, value_name = "FILE", requires = "certificate_key", env = "HEARSAY_CERTIFICATE")]
     certificate: Option<PathBuf>,
     /// Key of this certificate.
@@ -65,6 +75,8 @@ pub(crate) struct ServerArguments {
     #[arg(long, env = "HEARSAY_OPEN", value_parser = BoolishValueParser::new())]
     open: bool,
     /// Erase the jobs and other rows whose encryption key is missing from the data folder. Only for a key that is lost.
+    ///
+    /// Their running commands are cancelled, and the event server.erased names them.
     #[arg(long, env = "HEARSAY_ERASE_UNREADABLE", value_parser = BoolishValueParser::new())]
     erase_unreadable: bool,
     /// Make a new identity if the data folder has lost its own. All hosts must then be enrolled again.

@@ -18,8 +18,17 @@ const PACKAGE_ENV_FILE: &str = "/etc/hearsay/server.env";
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum BackupCommand {
     /// Write the database, identity, keys, artifacts and logs into a private file. The server may be running.
+    ///
+    /// The file is a tar archive with gzip, whose database is always SQLite. It replaces an earlier file only when it
+    /// is complete and on disk. It lacks server.env, and certificates and keyrings outside the data folder.
+    ///
+    /// The backup is refused if the database is not the one that the folder's server used last, if a key of the
+    /// database is missing, or if the file is a backup with newer jobs than the database has.
     Backup(BackupArguments),
     /// Unpack a backup into an empty data folder, and with --database into an empty PostgreSQL database.
+    ///
+    /// A backup of an earlier release is migrated. A damaged one is refused, and leaves the folder empty. Open batches
+    /// are cancelled, and all logins end unless --keep-access is given.
     Restore {
         #[command(flatten)]
         arguments: BackupArguments,

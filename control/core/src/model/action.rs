@@ -141,7 +141,8 @@ impl PrivateSource {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub struct Reboot {
-    /// True if the hosts reboot without regard to the services that have members there.
+    /// If true, the hosts reboot without regard to the services that have members there. A quorum may be lost. Default:
+    /// false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignore_services: bool,
     /// The rules for those members. The server fills them in, and ignores those of a request.

@@ -83,10 +83,11 @@ pub enum Command {
     Kill {
         /// The hosts.
         on: Select,
-        /// The name of the processes, or a single process id.
+        /// The exact name of the processes, which is no pattern, or a single process id. The task fails if nothing
+        /// matches.
         process: String,
     },
-    /// Upgrades a package, if it is installed.
+    /// Upgrades a package with `apt-get` or `dnf`, if it is installed.
     Update {
         /// The hosts.
         on: Select,

@@ -31,16 +31,19 @@ use crate::schema::{AnyOf, DurationText, FILE_PATTERN, omit_none};
     schemars(inline, deny_unknown_fields)
 )]
 pub(super) struct JobFields {
-    /// Name for people.
+    /// Name of the job in lists, of at most 256 bytes. Default: none.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(length(max = 256)))]
     name: String,
-    /// It waits for earlier exclusive jobs that share a host. Default: the actions decide.
+    /// If true, the job waits for earlier exclusive jobs with which it shares a host. Default: true if it has the
+    /// action `file` or `reboot`.
     exclusive: Option<bool>,
-    /// A host that fails skips the later stages. The others go on, and the job fails at its end.
+    /// If true, a host that fails skips the later stages, the others go on, and the job fails at its end. Default:
+    /// false, so that a failure lets no further host or stage start.
     #[serde(default)]
     keep_going: bool,
-    /// Stages in order. Each one starts when the one before has succeeded.
+    /// The stages in their order, at least one. Each has exactly one action, and starts when the one before has
+    /// succeeded.
     #[cfg_attr(feature = "schema", schemars(required, length(min = 1)))]
     stage: Option<Vec<NewStage>>,
     #[serde(flatten)]
@@ -54,115 +57,166 @@ pub(super) struct JobFields {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub(super) struct StageFields {
-    /// Name for people.
+    /// Name of the stage in the output, of at most 256 bytes. Default: none.
     #[cfg_attr(feature = "schema", schemars(length(max = 256)))]
     name: Option<String>,
-    /// Terms joined by commas: `all`, `web-*`, `h[1-3]`, `label=value`. `&TERM` restricts, `!TERM` excludes.
+    /// The hosts, as a list of terms or as terms joined by commas: `all`, `web-*`, `h[1-3]`, `label=value` or
+    /// `cluster=NAME`. These form a union, which `&TERM` restricts and from which `!TERM` excludes. A term that matches
+    /// no host is an error. At most 64 KiB and 100,000 names.
     #[cfg_attr(feature = "schema", schemars(with = "AnyOf<String, Vec<String>>"))]
     on: Select,
-    /// Hosts that may be at work at once, or a percentage. 0: all.
+    /// The number of hosts that may be at work at once, or a percentage such as `"25%"`, which is rounded down to at
+    /// least one host. Default: 0, which means all.
     #[serde(default)]
     parallel: Parallel,
-    /// The number of tasks that may fail without failing the stage.
+    /// The number of hosts that may fail without failing the stage. They still run the later stages. With `keep_going`
+    /// they do not, and the job stops after more failures than this. Default: 0.
     #[serde(default)]
     tolerate: u32,
-    /// Time to wait for a host that is not connected. Default: 30s.
+    /// Time to wait for a host that is not connected, such as `"5m"`. Default: 30s.
     #[serde(default, with = "super::duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>"))]
     wait: Option<Duration>,
-    /// Time that the action may take. Default: 1h.
+    /// Time that the action may take on a host, such as `"1h30m"`. Then all its processes get SIGTERM, and SIGKILL
+    /// after 10 s. Default: 1h, and 10m for `reboot`.
     #[serde(default, with = "super::duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>"))]
     timeout: Option<Duration>,
+    /// Runs a program, a line of shell or a script.
     exec: Option<ExecFields>,
+    /// Writes a file atomically, or merges a folder into one at the host.
     file: Option<FileFields>,
-    /// Restarts the machine. The hosts of a service take turns, and each waits until the service can spare it.
+    /// Restarts the machine, and succeeds when its agent and its members of services are back. The hosts of a service
+    /// take turns, and each waits until the service can spare it.
     reboot: Option<Reboot>,
     /// Sends a file to the server, for `GET /api/jobs/{id}/file`.
     get: Option<Get>,
 }
 
 /// The action `exec` with its options. It needs one of `command`, `shell` and `script`.
+///
+/// The command inherits no variable from the agent. It gets
+/// `PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin`, `LANG=C.UTF-8` and `HOME`. These are
+/// overridden, in this order, by `user`, by `env_file`, and by `env`, `secret_env` and `secrets`. Last come
+/// `HEARSAY_HOST`, the host's name; `HEARSAY_COUNT`, the number of hosts in the stage; `HEARSAY_INDEX`, this host's
+/// place among them from 0; and `HEARSAY_TASK`, the task's folder at the host. In a retry, the count and the index
+/// cover only the hosts of the retry.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Exec", transform = omit_none))]
 #[serde(deny_unknown_fields)]
 struct ExecFields {
-    /// Program and arguments. No shell reads them.
+    /// Program and arguments, as a list of at most 128 KiB. No shell reads them. The program is looked up in the
+    /// command's `PATH`. Viewers see them.
     #[serde(default, deserialize_with = "words")]
     #[cfg_attr(feature = "schema", schemars(length(min = 1)))]
     command: Option<Vec<String>>,
-    /// A line for `sh -c`.
+    /// A line for `sh -c`, in place of `command`. Viewers see it.
     shell: Option<String>,
-    /// Text of a script. Only operators see it.
+    /// Text of a script of at most 128 KiB, in place of `command`. Its line `#!` names the interpreter, by default
+    /// `/bin/sh`, and may not have a carriage return. Only operators see it. A job file may name a local file with
+    /// `script_file` instead.
     script: Option<String>,
-    /// Name under which the script is shown.
+    /// Name under which the script is shown, and of its temporary file. Default: `script`.
     script_name: Option<String>,
-    /// Arguments of the script.
+    /// Arguments of the script. Default: none.
     args: Option<Vec<String>>,
-    /// File at the host with secrets for the environment.
+    /// Absolute path of a file at the host with a line `NAME=value` for each variable. Its values never reach the
+    /// server, and those of 6 bytes or more are replaced by `***` in the output. The agent's user reads it. It must be
+    /// a regular file of at most 1 MiB. Nothing in it is expanded: an unquoted value is the rest of its line, and a
+    /// quoted one is read as sh reads a word. With the line `# hearsay: literal`, only a pair of quotes around a whole
+    /// value is removed.
     #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     env_file: Option<String>,
-    /// Environment variables. Their values are never shown.
+    /// Environment variables, as a table of names and texts. All variables together may have 128 KiB. Their values are
+    /// never shown, and the server stores them encrypted.
     #[serde(default, deserialize_with = "super::options::variables")]
     env: BTreeMap<String, String>,
-    /// Like `env`, and the values are replaced by `***` in the output.
+    /// Like `env`, and the values are replaced by `***` in the output. So are their spellings for shells, SQL, JSON and
+    /// URLs, their base64, and each of their lines of at least 4 bytes.
     #[serde(default, deserialize_with = "super::options::variables")]
     secret_env: BTreeMap<String, String>,
     /// Environment variables, each with the name of the stored secret that is its value. The values are replaced by
     /// `***` in the output.
     #[serde(default, deserialize_with = "super::options::variables")]
     secrets: BTreeMap<String, String>,
-    /// Name or number of the user that runs it.
+    /// Name or number of the user that runs the command, with that user's groups, `HOME`, `USER` and `LOGNAME`. There
+    /// is no login, and so no PAM session, limits or profile. The user must exist at the host, and an agent that is not
+    /// root can be only itself. Default: the agent's user.
     user: Option<String>,
-    /// Working directory.
+    /// Absolute path of the working directory, which is entered as `user`. Default: `/`.
     #[cfg_attr(feature = "schema", schemars(pattern("^/")))]
     cwd: Option<String>,
-    /// Standard input. It is never shown.
+    /// Standard input, as a text of at most 128 KiB. It is never shown. Default: `/dev/null`.
     stdin: Option<String>,
-    /// The same for any bytes.
+    /// Standard input of any bytes, in base64, in place of `stdin`.
     #[serde(default, with = "base64_option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>", extend("format" = "byte")))]
     stdin_base64: Option<Vec<u8>>,
 }
 
 /// The action `file` with its options. It has either `content` or `artifact`.
+///
+/// The new file is written beside the old one and renamed. It keeps the old file's owner, mode, ACL, SELinux label,
+/// capabilities and other extended attributes, or else the task fails. It does not keep `security.ima`, `security.evm`
+/// or the flags of `chattr`, and other hard links still lead to the old content. An immutable file or a mount point
+/// cannot be replaced.
+///
+/// The last line of the output begins with `changed` or `unchanged`, and for a dry run may be `would create` or `no
+/// change`. An equal file keeps its inode and times.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "File", transform = omit_none))]
 #[serde(deny_unknown_fields)]
 struct FileFields {
-    /// Its path at the host.
+    /// Absolute path at the host. Its folder must exist, unless `parents` is true. If it is a symbolic link, the file
+    /// behind the link changes.
     #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     to: String,
-    /// Text of up to 128 KiB.
+    /// The content, as a text of at most 128 KiB. A job file may name a local file or folder of any size with `from`
+    /// instead.
     content: Option<String>,
+    /// In a job file: the local file or folder to copy byte for byte, relative to the job file.
     #[cfg_attr(feature = "schema", schemars(skip))]
     from: Option<String>,
+    /// The SHA-256 of an uploaded file of at most 64 GiB, in place of `content`.
     artifact: Option<Digest>,
-    /// The artifact is a tar archive, whose entries go into the folder `to`.
+    /// If true, the artifact is a plain or gzipped tar archive, whose entries go into the folder `to`. It may have 32
+    /// GiB and 100,000 entries. Default: false.
     #[serde(default)]
     folder: bool,
+    /// The mode, as octal digits in quotes. Default: that of the old file. A new file gets 644, less what its folder's
+    /// default ACL withholds.
     #[serde(default, deserialize_with = "mode")]
     #[cfg_attr(feature = "schema", schemars(pattern("^[0-7]{1,4}$"), example = &"640"))]
     mode: Option<String>,
-    /// Set if not every user may read the content's origin. Without `mode`, the copy gets no more readers.
+    /// Set if not every user may read the content's origin: `private`, `group` or `pipe`. Without `mode`, a new file
+    /// then gets 600, 640 or 600, and for the first two an old file with more readers is refused. `put` and `from` set
+    /// it.
     source: Option<PrivateSource>,
-    /// USER, USER:GROUP or :GROUP.
+    /// `USER`, `USER:GROUP` or `:GROUP`, by name or number. Without `mode`, a new owner drops the set-ID bit of the
+    /// former one. Default: the owner of the old file, or else the agent's user.
     owner: Option<String>,
-    /// Command for a shell. If it fails, the old file comes back.
+    /// A line for `sh` that runs with the new file in place, even if that is unchanged. If it fails, the old file comes
+    /// back, and what was written to the file meanwhile stays in a hidden `.bak` file. Default: none.
     check: Option<String>,
-    /// The host only prints the difference to the old file.
+    /// If true, the host only prints the difference to the old file: a diff for a text of up to 1 MiB, and otherwise
+    /// the sizes. It neither runs `check` nor tests permissions. Only operators see this output. Default: false.
     #[serde(default)]
     dry_run: bool,
-    /// Creates the missing folders above `to`.
+    /// If true, the missing folders above `to` are created, with mode 755 and the agent's user. They are removed again
+    /// if the task fails. Default: false.
     #[serde(default)]
     parents: bool,
-    /// With `folder`: its links may lead anywhere.
+    /// For a folder: if true, its links may lead anywhere. Default: false, so that a link must be relative, have `..`
+    /// only at its start, and stay inside the folder.
     #[serde(default)]
     outside_links: bool,
-    /// With `folder`: deletes what the archive lacks.
+    /// For a folder: if true, what it lacks is deleted at the host, except for excluded entries. It comes back if
+    /// `check` fails. Default: false.
     #[serde(default)]
     delete: bool,
-    /// With `folder`: patterns to skip.
+    /// For a folder: at most 100 patterns of entries that are neither copied nor deleted. `*.bak` and `logs/*.gz` match
+    /// at any depth, `/cache` only at the top, and `tmp/` only folders. `?` and `[a-z]` match one character, and only
+    /// `**` spans folders. Default: none.
     #[serde(default)]
     exclude: Vec<String>,
 }

@@ -25,9 +25,15 @@ pub(in crate::admin) struct FolderOptions {
     #[arg(long)]
     pub(in crate::admin) outside_links: bool,
     /// Delete at the hosts what the local folder lacks. It comes back if the check fails.
+    ///
+    /// Excluded entries stay, and so do the targets of links. An empty local folder is refused. So is the deletion of a
+    /// mount point, and a destination that contains the agent's own data.
     #[arg(long)]
     pub(in crate::admin) delete: bool,
     /// Neither copy nor delete what matches, such as '*.bak', .git or, for only the top, /cache. May be repeated.
+    ///
+    /// A pattern such as `logs/*.gz` matches at any depth, and `tmp/` only folders. `?`, `[a-z]` and `[!a-z]` match one
+    /// character, and only `**` spans folders. There may be 100 patterns.
     #[arg(long, value_name = "PATTERN")]
     pub(in crate::admin) exclude: Vec<String>,
 }

@@ -27,6 +27,9 @@ const PAGE_SIZE: usize = 1000;
 #[derive(Debug, Subcommand)]
 pub(crate) enum ArtifactCommand {
     /// Upload a file, and print its SHA-256. An interrupted upload goes on where it stopped.
+    ///
+    /// An artifact may have 64 GiB. Only accounts that have uploaded all of it can use it, and admins of all clusters.
+    /// An unfinished upload is deleted after a day.
     Add {
         /// The file, or - for standard input.
         file: PathBuf,
@@ -34,7 +37,11 @@ pub(crate) enum ArtifactCommand {
     /// List the artifacts that you may use.
     Ls,
     /// Remove artifacts. The server does so by itself after 30 days without use, unless a host has that release.
+    ///
+    /// An artifact that an open job or a schedule uses cannot be removed. It stays for other accounts that have
+    /// uploaded it, unless an admin of all clusters removes it.
     Rm {
+        /// Checksums of the artifacts, or of unfinished uploads.
         #[arg(required = true)]
         sha256: Vec<Digest>,
     },

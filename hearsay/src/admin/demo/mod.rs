@@ -43,6 +43,8 @@ const PORT_RETRIES_MAX: u32 = 5;
 #[derive(Debug, Subcommand)]
 pub(crate) enum DemoCommand {
     /// Start a server and hosts on this machine, and log in to it. Starts again what has died.
+    ///
+    /// Its files are in the folder `demo` beside your login file. Its hosts run commands on this machine, as your user.
     Up {
         /// Number of hosts: h1, h2 and so on.
         #[arg(default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=500))]

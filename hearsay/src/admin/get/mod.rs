@@ -43,6 +43,9 @@ pub(crate) struct GetArguments {
     #[arg(long, short, group = "several")]
     recursive: bool,
     /// The path is a pattern with *, ? and [a-z], such as '/var/log/*.log'.
+    ///
+    /// No wildcard matches a dot at the start of a name, and a host without a match fails. The saved path begins at the
+    /// first name that has a wildcard.
     #[arg(long, group = "several")]
     glob: bool,
     /// Leave out what matches, such as '*.gz', .git or, for only the top, /cache. May be repeated.

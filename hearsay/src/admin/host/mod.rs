@@ -26,8 +26,15 @@ pub(crate) enum HostCommand {
         on: String,
     },
     /// Show a host with its labels, its machine and its software.
-    Show { name: String },
+    Show {
+        /// Name of the host.
+        name: String,
+    },
     /// Print the commands that make a machine a host. Its shell can read them: hearsay host add | ssh root@h4 sh
+    ///
+    /// They contain a join token. Whoever has it can add a machine, which gets the jobs for `all` and the key of the
+    /// gossip network. A host that is replaced keeps its labels, and its open tasks fail. It can be replaced only
+    /// within its cluster.
     Add {
         /// Name of the host, which it takes over if there is one. Default: any new name.
         name: Option<String>,
@@ -49,16 +56,35 @@ pub(crate) enum HostCommand {
     /// Add, remove or replace the labels of hosts.
     Label(label::HostLabelArguments),
     /// Move a host to another cluster. It keeps its labels, and its agent goes on running.
+    ///
+    /// It needs the role admin in both clusters. It is refused while the host has an open job or batch, or a member of
+    /// a service. The host's earlier jobs stay with their cluster.
     Move {
+        /// Name of the host.
         name: String,
         /// Its new cluster.
         #[arg(long)]
         cluster: String,
     },
     /// Turn the groups of an Ansible inventory into labels GROUP=true.
+    ///
+    /// A host also gets the labels of its groups' parents. No host is enrolled. Hosts are matched by name, then by
+    /// `ansible_host`, and then by their gossip address. Other variables and ansible.cfg are not read. The groups all,
+    /// ungrouped, address, cluster and slots give no label, nor does a group whose name is not valid for one.
+    ///
+    /// Nothing changes if a host has one of the labels with another value, or would get more than 64 labels. A label is
+    /// removed only if the inventory still has both the host and the group, unless --prune is given.
+    ///
+    /// With --json, the result has `hosts`, `not_enrolled` and `skipped_groups`. Each of `hosts` has `host`, `alias`,
+    /// `added`, `removed` and `kept`, and `error` if its change has failed.
     Import(import::HostImportArguments),
     /// Remove a host. Its tasks fail, and its agent ends their commands.
-    Rm { name: String },
+    ///
+    /// The machine keeps the key of the gossip network. Replace that key if you no longer trust the machine.
+    Rm {
+        /// Name of the host.
+        name: String,
+    },
 }
 
 /// A host as the server's API lists it.

@@ -35,6 +35,10 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) struct HostImportArguments {
     /// Inventories in INI or YAML, or folders of them, which count as one. - is standard input.
+    ///
+    /// A file may have 16 MiB. It is YAML if it begins like YAML, or if its name ends with .yml, .yaml or .json. Of a
+    /// folder, the files that Ansible ignores are left out. An unreadable file is an error, because --prune would
+    /// otherwise remove the labels of its hosts.
     #[arg(required = true, value_name = "INVENTORY")]
     files: Vec<PathBuf>,
     /// Change only these hosts: a choice as for `hearsay exec`.

@@ -19,6 +19,9 @@ pub(super) struct TrustFlags {
     #[arg(long, value_name = "FILE", conflicts_with = "fingerprint")]
     ca: Option<PathBuf>,
     /// Accept only the certificate with this SHA-256 fingerprint, which the server's log shows.
+    ///
+    /// The login also accepts its renewals: a certificate with the same key, and one for the same server from the same
+    /// issuer or from one of the system's authorities. --ca with an authority rules out the last.
     #[arg(long, value_name = "HEX", value_parser = parse_fingerprint)]
     fingerprint: Option<String>,
 }

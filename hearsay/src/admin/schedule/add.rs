@@ -23,6 +23,13 @@ pub(crate) struct ScheduleAddArguments {
     name: String,
     /// Its times: minute, hour, day, month and weekday, or a word such as @daily. Default: those of the schedule
     /// that it replaces, or else only on request.
+    ///
+    /// The rules are those of Debian's cron: if neither the day nor the weekday begins with *, either may match.
+    /// `tue#2` is the second Tuesday, and `L` the last day of the month. With six fields, the first is the second. The
+    /// words are @hourly, @daily, @weekly, @monthly and @yearly.
+    ///
+    /// When the clocks change, a fixed time runs once: after a skipped hour, or in the first of a repeated one. If the
+    /// minute or the hour begins with *, it follows the clock.
     #[arg(long, value_name = "EXPR", requires = "zone")]
     cron: Option<String>,
     /// With --replace: remove the times, so that it runs only on request.
@@ -32,15 +39,24 @@ pub(crate) struct ScheduleAddArguments {
     #[arg(long, requires = "cron")]
     zone: Option<String>,
     /// Start a run that was missed, for example during a restart of the server, at most this late, such as 2h.
+    ///
+    /// Only the latest missed time starts, and the delay may be 31 days. A time from before `server restore` never
+    /// starts. A time that the server has refused starts when an edit within the delay changes the owner, the work or
+    /// the hosts.
     #[arg(long, value_name = "DELAY", requires = "cron", value_parser = duration::parse)]
     catch_up: Option<Duration>,
     /// Replace the schedule of this name, if there is one, and become its owner.
+    ///
+    /// It keeps its events, its grants and its pause. Repeat the --param of its saved values.
     #[arg(long)]
     replace: bool,
     /// Save the job of this file. It and the files that it names are read now.
     #[arg(long, value_name = "FILE")]
     job: Option<PathBuf>,
     /// Saved value of a parameter that the job file declares. May be repeated.
+    ///
+    /// With --cron, each parameter needs a saved value or a default. Only an operator can override the saved value of a
+    /// parameter that has neither choices nor a pattern. A parameter in the name of a local file is replaced for good.
     #[arg(long, value_name = "NAME=VALUE", conflicts_with_all = ["patch", "sync"])]
     param: Vec<String>,
     /// Save an `update sync` of this component, with the flags under Rollout.

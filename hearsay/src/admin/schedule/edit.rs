@@ -56,6 +56,8 @@ pub(crate) struct ScheduleEditArguments {
     #[arg(long, conflicts_with = "catch_up")]
     no_catch_up: bool,
     /// The account whose rights the runs have. Another than your own needs an admin of all clusters.
+    ///
+    /// If the hosts would reach further clusters with its rights, the edit is refused until you state them with --on.
     #[arg(long, value_name = "ACCOUNT")]
     owner: Option<String>,
     /// Its new hosts, as for `hearsay exec`. You become the owner.

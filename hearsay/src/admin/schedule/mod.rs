@@ -34,12 +34,22 @@ const SCHEDULES_PATH: &str = "/api/schedules";
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ScheduleCommand {
     /// Save a job, a patch or an `update sync`. It runs with your rights, on the hosts that fit at each run.
+    ///
+    /// Work that is invalid or selects no host is refused. An obstacle that may pass, such as an absent host, is a
+    /// warning. A server may have 1,000 schedules.
     Add(Box<add::ScheduleAddArguments>),
     /// Change the times, the owner, the hosts, a parameter or the job, and keep the rest.
     Edit(Box<edit::ScheduleEditArguments>),
     /// Print the job file of a schedule, without secret values.
+    ///
+    /// Markers stand for the values of `env` and `secret_env`, standard input and the content of files. `edit --job`
+    /// keeps the saved value at each, whereas `add` and `job submit` refuse them. A patch or a sync has no job file,
+    /// and needs --json.
     Export(edit::ScheduleExportArguments),
     /// Let an account run a schedule and read the output of its runs. The account needs no role.
+    ///
+    /// It needs an admin of the schedule's clusters who has logged in with a password. The account cannot see the
+    /// commands, or cancel or retry a run. The grant stays when the schedule is edited or replaced.
     Allow(GranteeArguments),
     /// Take away the right that `allow` has given.
     Deny(GranteeArguments),
@@ -51,6 +61,8 @@ pub(crate) enum ScheduleCommand {
         name: String,
     },
     /// Start a run now, and follow it to its end. Ctrl-C cancels it.
+    ///
+    /// A paused schedule can be run too, but none whose last run is still open.
     Run(ScheduleRunArguments),
     /// Pass over the due times until `resume`. A run that has started continues.
     Pause {
@@ -90,6 +102,13 @@ pub(crate) struct ScheduleRunArguments {
     /// Name of the schedule.
     name: String,
     /// Value of a parameter for this run. `schedule show` lists the parameters. May be repeated.
+    ///
+    /// A value is inserted unchanged, or the run is refused. One that is not among the choices may have 4,096 bytes. It
+    /// may not be empty, begin with -, have a control character, or be . or .. between slashes. Without a pattern, it
+    /// may also not have /, or begin with +, @ or ~. Only `secret_env` and the whole of `stdin` take any text.
+    ///
+    /// In a shell's line, a script or a path, it may have only letters, digits and `_-.,:=@%+/`. In `on`, it may only
+    /// narrow the default. A program, the name of an option, the start of a path, and keys such as `user` need choices.
     #[arg(long, value_name = "NAME=VALUE")]
     param: Vec<String>,
     /// Key of the request. The same key means the same run, so a repeated command starts nothing twice.

@@ -42,7 +42,11 @@ const GOOD_NEWS: [&str; 5] = [
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
     /// Send future events to a URL, and print the secret that signs them.
+    ///
+    /// USER:PASSWORD@ in the URL is sent as basic authentication. The server connects without a proxy, and follows no
+    /// redirect. It may have 32 webhooks.
     Add {
+        /// Name of the webhook.
         name: String,
         /// URL that gets a POST for each event. `-` reads it from standard input, which keeps it out of `ps`.
         url: String,
@@ -51,6 +55,7 @@ pub(crate) enum WebhookCommand {
     },
     /// Change a webhook. Events that were not delivered yet are sent with the new settings.
     Set {
+        /// Name of the webhook.
         name: String,
         /// New URL. `-` reads it from standard input.
         #[arg(long)]
@@ -67,17 +72,29 @@ pub(crate) enum WebhookCommand {
     /// List the webhooks, and why they fail.
     Ls,
     /// Send a test message now, and fail unless the receiver accepts it.
-    Test { name: String },
+    Test {
+        /// Name of the webhook.
+        name: String,
+    },
     /// Enable a disabled webhook, and make its next attempt now.
-    Resume { name: String },
+    Resume {
+        /// Name of the webhook.
+        name: String,
+    },
     /// List the messages that a webhook has set aside, because its receiver refused them.
-    Refused { name: String },
+    Refused {
+        /// Name of the webhook.
+        name: String,
+    },
     /// Send messages again that were set aside.
     Resend(MessageChoice),
     /// Delete messages that were set aside.
     Discard(MessageChoice),
     /// Remove a webhook, and drop the events that it has not delivered.
-    Rm { name: String },
+    Rm {
+        /// Name of the webhook.
+        name: String,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -89,7 +106,8 @@ pub(crate) struct WebhookSettings {
     /// Report only the jobs, updates and skips of these schedules, separated by commas. '' removes the limit.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     schedules: Option<Vec<String>>,
-    /// File with the signing secret, `whsec_` and base64. A new webhook gets a random one by default.
+    /// File with the signing secret: `whsec_` and the base64 of 24 to 64 bytes. A new webhook gets a random one by
+    /// default.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     /// PEM file with the authorities that an https:// receiver's certificate must come from. Default: the system's.
@@ -100,10 +118,15 @@ pub(crate) struct WebhookSettings {
     text_only: Option<bool>,
     /// Pauses after a failure. quick, the default: 1 s to 30 s, without end. standard: 5 s to a day, and the status
     /// 410 or the tenth failure disables the webhook.
+    ///
+    /// The pauses of standard are 5 s, 5 and 30 minutes, and 2, 5, 10, 14, 20 and 24 hours, each within 20 %.
+    /// Retry-After lengthens a pause to at most 10 minutes with quick, and a day with standard.
     #[arg(long, value_name = "KIND", value_parser = ["quick", "standard"], ignore_case = true)]
     backoff: Option<String>,
     /// Set a message aside if the receiver refuses it, so that later ones flow. That is the default, and =false
     /// repeats it instead.
+    ///
+    /// A refusal is the status 400, 413 or 422, or 500 five times in a row. At most 1,000 messages are set aside.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     set_aside: Option<bool>,
 }

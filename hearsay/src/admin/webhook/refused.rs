@@ -15,6 +15,7 @@ const MESSAGES_MAX: usize = 1000;
 /// A choice among the messages that a webhook has set aside.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MessageChoice {
+    /// Name of the webhook.
     name: String,
     /// Numbers of the messages' events, as `hearsay webhook refused` lists them.
     #[arg(required_unless_present = "all", value_name = "EVENT")]

@@ -57,16 +57,17 @@ pub struct Put {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub struct Get {
-    /// The path on the host.
+    /// Absolute path at the host: a regular file of at most 64 GiB, or a link to one.
     #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     pub path: String,
-    /// True if the path may be a folder.
+    /// If true, the path may be a folder of at most 32 GiB and 100,000 entries. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recursive: bool,
-    /// True if the path is a pattern, with `*`, `?` and `[…]`.
+    /// If true, the path is a pattern with `*`, `?` and `[a-z]`, which match no dot at the start of a name. A host
+    /// without a match fails. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub glob: bool,
-    /// Patterns for the entries that are left out of the archive.
+    /// At most 100 patterns of entries to leave out, as for the action `file`. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exclude: Vec<String>,
 }
