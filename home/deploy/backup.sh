@@ -6,6 +6,9 @@
 #   HEARSAY_HOME_DATABASE  its PostgreSQL                                -> database.dump
 #   HEARSAY_HOME_SERIES    its history stores: REGION=URL REGION=URL     -> series-REGION.dump or series-REGION/
 #   INFLUX_BACKUP_PORT     the port of InfluxDB's bind-address; by default 8088
+#
+# The files contain secrets, and are not encrypted. No old backup is deleted or replaced, so each provider needs a
+# REMOTE of its own. Restore a .dump with `pg_restore --no-owner`, and a folder with `influxd restore -portable`.
 set -euo pipefail
 umask 077
 

@@ -1,4 +1,6 @@
 # A provider with two replicas of each role. docs/home/kubernetes.md describes the Secrets that it needs.
+# The optional key `series` of the Secret hearsay-home lists history stores: REGION=URL REGION=URL.
+# The pods meet the `restricted` Pod Security Standard.
 # This is one List so that the Deployments can share a pod's definition, which takes its role from its label.
 apiVersion: v1
 kind: List
@@ -19,6 +21,7 @@ items:
         spec: &pod
           automountServiceAccountToken: false
           enableServiceLinks: false
+          # For a balancer that needs over 10 s to drop a pod, raise this and --drain-delay alike.
           # More than --drain-delay and the 20 seconds that a process may take after it.
           terminationGracePeriodSeconds: 40
           securityContext: &user
@@ -234,7 +237,7 @@ items:
               securityContext: *user
               containers:
                 - name: backup
-                  # Supply an image with bash, pg_dump and rclone.
+                  # Supply an image with bash, pg_dump and rclone, and influxd for a store in InfluxDB.
                   image: hearsay-home-backup
                   imagePullPolicy: IfNotPresent
                   command: [bash, /scripts/backup.sh, $(REMOTE)]

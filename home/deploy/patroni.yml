@@ -1,5 +1,16 @@
 # PostgreSQL with automatic failover at three sites: /etc/patroni/config.yml
-# Replace the addresses. Each site's name, address and passwords are variables, which docs/home/sites.md lists.
+# Replace the addresses. Put each site's own variables into /etc/patroni_env.conf, with mode 600. Each password must be
+# the same at all sites:
+#   PATRONI_NAME=a
+#   PATRONI_RESTAPI_LISTEN=10.0.0.1:8008
+#   PATRONI_RESTAPI_CONNECT_ADDRESS=10.0.0.1:8008
+#   PATRONI_POSTGRESQL_LISTEN=10.0.0.1:5432
+#   PATRONI_POSTGRESQL_CONNECT_ADDRESS=10.0.0.1:5432
+#   PATRONI_RESTAPI_USERNAME=patroni
+#   PATRONI_RESTAPI_PASSWORD=PASSWORD
+#   PATRONI_SUPERUSER_PASSWORD=PASSWORD
+#   PATRONI_REPLICATION_PASSWORD=PASSWORD
+# Before maintenance of the primary, run `patronictl -c /etc/patroni/config.yml switchover` with these variables.
 scope: home
 
 # Do not use `etcd3` with Patroni 3.0.2. It overwrites the leader's key without comparing it, so a primary that returns

@@ -11,9 +11,15 @@ const DEFAULT_SUMMARY_AGE_MAX: i64 = 3653 * DAY;
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct RetentionOptions {
     /// Age at which readings are deleted [default: 90d]
+    ///
+    /// At most a day of the oldest history is deleted each hour, so that a jump of the clock cannot erase it all. A
+    /// shorter time therefore takes effect gradually. A module's logbook keeps 30 days, or this time if it is shorter.
     #[arg(long, env = "HEARSAY_HOME_KEEP", value_name = "TIME", value_parser = parse_age)]
     keep: Option<i64>,
     /// Age at which hourly summaries are deleted [default: 10y, or --keep if that is longer]
+    ///
+    /// It cannot be shorter than --keep. Numbers and bools have summaries, which supply long charts and consumption.
+    /// Texts have none.
     #[arg(long, env = "HEARSAY_HOME_KEEP_SUMMARIES", value_name = "TIME", value_parser = parse_age)]
     keep_summaries: Option<i64>,
 }

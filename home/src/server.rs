@@ -40,6 +40,9 @@ pub(crate) struct ApiOptions {
     )]
     grpc: SocketAddr,
     /// Certificate chain (PEM) for both APIs, in place of the self-signed one
+    ///
+    /// Restart after you renew it. The self-signed one has the names localhost and hearsay. A provider's port for
+    /// modules always uses the self-signed one, which their tokens pin.
     #[arg(
         long,
         env = "HEARSAY_HOME_CERTIFICATE",
@@ -56,6 +59,8 @@ pub(crate) struct ApiOptions {
     )]
     certificate_key: Option<PathBuf>,
     /// Serve both APIs without TLS, for a reverse proxy on another machine
+    ///
+    /// The proxy must not buffer /api/stream, and needs HTTP/2 for gRPC.
     #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate")]
     #[arg(value_parser = crate::flags::bool_parser())]
     plain_http: bool,

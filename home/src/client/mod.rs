@@ -39,6 +39,8 @@ pub(crate) struct ClientOptions {
     #[arg(long, env = "HEARSAY_HOME_DIRECT", value_name = "URL", value_parser = path::parse_url)]
     direct: tonic::transport::Uri,
     /// Second address of the same home, such as its provider; tried after 1 s
+    ///
+    /// A command goes there with the same id, so it is carried out only once.
     #[arg(long, env = "HEARSAY_HOME_RESERVE", value_name = "URL", value_parser = path::parse_url)]
     reserve: Option<tonic::transport::Uri>,
     /// Certificates to trust besides the system's, such as a server's certificate.pem; can be repeated

@@ -54,12 +54,17 @@ pub(crate) struct HomesOptions {
 #[derive(clap::Subcommand)]
 pub(super) enum HomesAction {
     /// List the homes; this is the default
+    ///
+    /// A home is offline after 30 s of silence. RATE is in readings a second, and BACKLOG counts those that wait at the
+    /// module. Sizes are counted in the background, so they can be hours old. InfluxDB gives no bytes.
     List {
         /// Order: the largest number or the oldest contact comes first [default: name]
         #[arg(long, value_name = "COLUMN", ignore_case = true)]
         sort: Option<SortColumn>,
     },
     /// Create a home, and print the token for its module
+    ///
+    /// The token belongs to the first module that uses it, and to any that is restored from that module's backups.
     Add {
         #[command(flatten)]
         home: HomeArgument,
@@ -70,10 +75,24 @@ pub(super) enum HomesAction {
     /// Print a new token, which locks out the module that has the old one
     Token(HomeArgument),
     /// Refuse a home's keys and its module, which keeps its readings
+    ///
+    /// The module works at home as before. An owner can still list and revoke keys.
     Suspend(HomeArgument),
     /// End a suspension
     Resume(HomeArgument),
     /// Write settings, descriptions, commands and history as JSON Lines
+    ///
+    /// The export is no snapshot of one moment, and cannot be imported. Times are Unix milliseconds. Each line has a
+    /// `type`:
+    ///
+    /// `home` has `name`, `region`, `at` and the format's `version`, which is 1. `settings` has all settings, without
+    /// secrets. `descriptions` has `devices`. `commands` has up to 1,000 `commands`. `readings` has `device`, `point`,
+    /// and up to 5,000 `readings` as `[time, value]`.
+    ///
+    /// `summaries` has `device`, `point` and `hours`, each with `at`, `count`, `min`, `max`, `sum`, and `quarters` as
+    /// `[time, increase, net change]`. An hour's `checked` has the increases without false readings, if they differ.
+    ///
+    /// `end` counts the `commands`, `readings` and `hours`. Without it, the export is incomplete.
     Export {
         #[command(flatten)]
         home: HomeArgument,
@@ -84,8 +103,17 @@ pub(super) enum HomesAction {
         partial: bool,
     },
     /// Ask the module to send all its readings, descriptions and values again
+    ///
+    /// Nothing is deleted, and a reading counts once. If the readings fill a gap, its consumption stays at the gap's
+    /// end.
     Resync(HomeArgument),
     /// Move the history to another region, and wait for the end
+    ///
+    /// It copies the history, counts the copy, changes the region, and deletes the former history. New readings wait at
+    /// the module meanwhile. A move goes on by itself, also after a crash.
+    ///
+    /// With --without-history, the home uses whatever history the new region has of it, and its module refills the
+    /// rest. Use that also after renaming a region.
     Move {
         #[command(flatten)]
         home: HomeArgument,
@@ -102,6 +130,11 @@ pub(super) enum HomesAction {
         partial: bool,
     },
     /// Delete a home, or the history of one device
+    ///
+    /// A deletion must reach every site, store and cache that the provider has used. After a failure, the token is void
+    /// but data remain: repeat it. It touches no backups and no logs.
+    ///
+    /// NAME may also be the id of a history without a home, which the provider logs at its start.
     Delete(DeleteArguments),
 }
 
@@ -117,15 +150,23 @@ pub(super) struct DeleteArguments {
     #[command(flatten)]
     pub(super) home: HomeArgument,
     /// Delete only the history of the device with this id
+    ///
+    /// The module keeps its own copy, and sends it again after a resync or a restore.
     #[arg(long, value_name = "ID")]
     pub(super) device: Option<String>,
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(super) yes: bool,
     /// Go on without places that are gone for good, as an error names them
+    ///
+    /// Examples are `site:NAME` and `region:NAME`. Empty a former cache and drop a former store first. To keep a former
+    /// store, name it as another region in --series instead.
     #[arg(long, value_name = "PLACES")]
     pub(super) retire: Option<String>,
     /// Rewrite even a large SQLite file, so that it keeps no fragment; all writes wait
+    ///
+    /// A file with at most 32 MiB of data is always rewritten. A rewrite needs as much free space as the file has, both
+    /// beside it and in TMPDIR.
     #[arg(long, conflicts_with = "device")]
     pub(super) rewrite: bool,
 }

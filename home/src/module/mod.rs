@@ -71,6 +71,11 @@ const LIMIT_NAMES: [&str; 16] = [
 #[derive(clap::Args)]
 pub(crate) struct ModuleOptions {
     /// Folder for the database and the secrets
+    ///
+    /// Only one module can use it at a time. It has the database home.db, the secrets owner-key, mqtt-password and
+    /// identity.pem, and certificate.pem. A deleted secret is created anew at the next start. You can write your own
+    /// key or password: one line of ASCII, with at least 16 characters for the key. A new identity.pem needs a new
+    /// token from the provider.
     #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     data: PathBuf,
     /// Token from a provider, which adds access from outside; the variable keeps it out of the process list
@@ -79,9 +84,19 @@ pub(crate) struct ModuleOptions {
     #[command(flatten)]
     apis: ApiOptions,
     /// Address of the embedded MQTT broker [default: 0.0.0.0:1883]
+    ///
+    /// It speaks MQTT 3.1, 3.1.1 and 5 without encryption. The user is `devices`, and the password is in the file
+    /// mqtt-password. A session ends with its connection. It offers no shared subscriptions and no topic aliases.
     #[arg(long, env = "HEARSAY_HOME_MQTT", value_name = "IP:PORT", conflicts_with = "broker")]
     mqtt: Option<SocketAddr>,
     /// Use an existing broker: mqtt://USER:PASSWORD@HOST:PORT, or mqtts:// for TLS
+    ///
+    /// The user must be allowed to read and write all topics. Write % in a password as %25. TLS trusts the system's
+    /// authorities, or those in SSL_CERT_FILE.
+    ///
+    /// With mosquitto, leave `queue_qos0_messages` off, since it delivers old commands to devices that reconnect. With
+    /// over 1,000 retained messages, set `max_queued_messages 20000`. A device that is removed while the module is
+    /// disconnected must be deleted by hand.
     #[arg(long, env = "HEARSAY_HOME_BROKER", value_name = "URL", hide_env_values = true)]
     broker: Option<String>,
     #[command(flatten)]
@@ -92,9 +107,15 @@ pub(crate) struct ModuleOptions {
     discovery_prefix: Vec<String>,
     /// Messages that your ntfy server takes in a day, of which a fifth is kept for alarms; 0 for any number
     /// [default: 250 for ntfy.sh, 0 for others]
+    ///
+    /// It applies to each ntfy server, for all its channels together. Beyond four fifths, only alarms, their first
+    /// three reminders, all-clears and tests are sent until midnight in UTC. Give a lower number if other programs send
+    /// from the same address.
     #[arg(long, env = "HEARSAY_HOME_NTFY_DAILY_LIMIT", value_name = "COUNT")]
     ntfy_daily_limit: Option<u32>,
     /// Add simulated MQTT devices; a new data folder also gets a month of their history
+    ///
+    /// The folder remembers them like real devices, so use another one for a real home.
     #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::flags::bool_parser())]
     demo: bool,
 }

@@ -84,15 +84,18 @@ const DEFAULT_REGION: &str = "default";
 /// The time that gateways need to learn by gossip that a replica is draining.
 const GOSSIP_DELAY: Duration = Duration::from_millis(500);
 
-// The gateway receives API requests, the registry manages homes and their settings, the commander handles live values
-// and commands, telemetry serves history, and the collector exchanges MQTT messages with modules.
 /// A task of a provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Role {
+    /// Takes the requests of users, and passes each to its role
     Gateway,
+    /// Keeps homes, their settings and the descriptions of their points
     Registry,
+    /// Keeps the latest values, and sends commands to modules
     Commander,
+    /// Answers queries of history, makes summaries, and deletes old history
     Telemetry,
+    /// Takes the messages of modules, and saves their readings
     Collector,
 }
 

@@ -60,6 +60,9 @@ const LIMIT_NAMES: &[&str] = &[
 #[derive(clap::Args)]
 pub(crate) struct ProviderOptions {
     /// Folder for the operator's key and the certificate, and for the database unless --database names one
+    ///
+    /// Each process needs its own. To replace the operator's key, delete the file operator-key at one process, and
+    /// restart that. The others refuse the old key at once, and update their files at their next start.
     #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     pub(super) data: PathBuf,
     #[command(flatten)]
@@ -75,17 +78,47 @@ pub(crate) struct ProviderOptions {
     #[arg(long, env = "HEARSAY_HOME_MQTT", value_name = "IP:PORT", conflicts_with = "broker")]
     pub(super) mqtt: Option<SocketAddr>,
     /// Let modules connect to an existing broker: mqtt://USER:PASSWORD@HOST:PORT, or mqtts:// for TLS
+    ///
+    /// The broker must support shared subscriptions, check the logins, and keep homes apart. Enter each home's password
+    /// there, from `homes add --json`. A token then works for any module, until you replace its password at the broker.
+    /// With a private CA, set SSL_CERT_FILE here and at each module.
+    ///
+    /// A home may only write `hearsay/HOME/live` and `hearsay/HOME/readings`, and read `hearsay/HOME/down`. This user
+    /// needs the opposite rights for all homes, a name that no home can have, such as hearsay.collector, and a listener
+    /// of its own. On mosquitto's listener for modules, set `use_username_as_clientid true`, or one home can disconnect
+    /// another. A missing right shows only in the modules' logs.
+    ///
+    /// EMQX was not tried. By its manual, end acl.conf with `{deny, all}.` and set `authorization.no_match = deny`, or
+    /// homes can command each other. Also raise `force_shutdown.max_mailbox_size` to several times the number of homes.
     #[arg(long, env = "HEARSAY_HOME_BROKER", value_name = "URL", hide_env_values = true)]
     pub(super) broker: Option<String>,
     /// Address for new tokens, as modules reach it: mqtts://HOST:PORT; one per site [default: this process]
+    ///
+    /// Set it before you create homes, and alike at all sites. A module tries the addresses in turn. A name may resolve
+    /// to several addresses, which lets you add sites later. Any other change needs new tokens.
     #[arg(long, env = "HEARSAY_HOME_UPLINK", value_name = "URL", value_delimiter = ',', value_parser = parse_uplink)]
     pub(super) uplink: Vec<String>,
     #[command(flatten)]
     pub(super) keep: RetentionOptions,
     /// PostgreSQL in place of SQLite: postgres://USER:PASSWORD@HOST/NAME
+    ///
+    /// The login must own the database. Percent-encode passwords. A server on another machine must prove its name,
+    /// unless the URL has another `sslmode`. The options `sslrootcert`, `sslcert` and `sslkey` name files for TLS.
+    ///
+    /// For failover, name a proxy, or all hosts as in
+    /// `postgres://USER:PASSWORD@db1,db2,db3/NAME?target_session_attrs=primary`. The cluster must demote a former
+    /// primary. A process opens up to 31 connections, and works with a pooler in transaction mode.
     #[arg(long, env = "HEARSAY_HOME_DATABASE", value_name = "URL", hide_env_values = true)]
     pub(super) database: Option<String>,
     /// Store for the history of a region: postgres://… or, for InfluxDB 1, http://HOST:PORT/NAME; can be repeated
+    ///
+    /// The region `default` is in the database unless it is named here. All processes need the same stores, under the
+    /// same host names. A process opens up to 8 connections to each store in PostgreSQL.
+    ///
+    /// InfluxDB takes `https://USER:PASSWORD@HOST:8086/NAME?ca=FILE`. The login needs `GRANT ALL`, and only an
+    /// administrator's creates a missing database. The retention policy must be infinite. All homes share
+    /// `max-values-per-tag` and `max-series-per-database`, and a point has up to two series, so set --quota-points.
+    /// InfluxDB 2 was not tried.
     #[arg(
         long,
         env = "HEARSAY_HOME_SERIES",
@@ -108,6 +141,10 @@ pub(crate) struct ProviderOptions {
     )]
     roles: Vec<Role>,
     /// NATS: nats://USER:PASSWORD@HOST:PORT,HOST:PORT, or tls://…
+    ///
+    /// The login, which may also be `TOKEN@`, needs all subjects. It applies to all servers, as do the options:
+    /// `?ca=FILE`, `cert` and `key` for TLS, and `creds` for a credentials file or an NKey seed, which is read anew for
+    /// each connection. NATS needs no persistence. In a cluster, use the short timeouts of home/deploy/nats.conf.
     #[arg(
         long,
         env = "HEARSAY_HOME_NATS",
@@ -118,6 +155,15 @@ pub(crate) struct ProviderOptions {
     #[arg(requires_all = ["database", "cache"])]
     nats: Option<String>,
     /// Valkey of this site: redis://:PASSWORD@HOST:PORT, or rediss://…
+    ///
+    /// The options `?ca=FILE`, `cert` and `key` are for TLS. The login needs `~hearsay:home:* +eval +time +del +expire
+    /// +hmget +hgetall +hset +hdel +hlen`, and `+select` for a database other than 0. Valkey needs no persistence.
+    /// Valkey Cluster is not supported.
+    ///
+    /// For failover, list all Sentinels: `redis+sentinel://USER:PASSWORD@HOST:26379,HOST:26379/SERVICE/0`, or
+    /// `rediss+sentinel://` for TLS, with certificates for the addresses that Sentinel reports. The login then needs
+    /// `+wait` too. It also goes to the Sentinels, unless the options `sentinel_username` and `sentinel_password` give
+    /// another. There it needs `+sentinel|master +sentinel|replicas +sentinel|get-master-addr-by-name`.
     #[arg(
         long,
         env = "HEARSAY_HOME_CACHE",
@@ -127,6 +173,8 @@ pub(crate) struct ProviderOptions {
     )]
     cache: Option<String>,
     /// Name of this site
+    ///
+    /// The processes of a site share a cache. A gateway prefers replicas at its own site.
     #[arg(long, env = "HEARSAY_HOME_SITE", value_name = "NAME", default_value = "default", value_parser = parse_name)]
     #[arg(help_heading = "Replicas")]
     pub(super) site: String,

@@ -30,36 +30,57 @@ const REPEAT_NEVER: i64 = 0;
 /// The stored form of [`REPEAT_NEVER`], which is a century. Release 0.1.4 would take 0 as a pause of no length.
 const STORED_REPEAT_NEVER: i64 = 36_500 * DAY;
 
-/// An address for notifications. It has exactly one of `webhook` and `ntfy`.
+/// An address for notifications. It has exactly one of `webhook` and `ntfy`. A home may have 10 channels. Only an owner
+/// can read their addresses and tokens, but the database, its backups and a provider hold them unencrypted.
+///
+/// A notification waits in the channel's queue until the receiver responds with 2xx, so it can arrive twice. 413 and
+/// 422 drop it. The pause after a failure doubles from a second to a minute, or follows `Retry-After` for up to 15
+/// minutes. No redirect is followed, and no proxy is used. HTTPS trusts the system's authorities, or those in
+/// `SSL_CERT_FILE`.
+///
+/// A channel sends 20 notifications at once, and then one every 10 s. About one subject it sends 10, and then one every
+/// 10 minutes, or each minute for an alarm; further ones merge into the latest. The queue holds 100, alarms first, and
+/// then drops the oldest of the least urgent kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Channel {
-    /// The channel's name. In a request it is optional, and must equal the name in the path.
+    /// The channel's name: up to 64 letters of any language. In a request it is optional, and must equal the name in
+    /// the path.
     #[serde(default, skip_serializing)]
     #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     pub(crate) name: Option<String>,
-    /// An http or https URL.
+    /// An http or https URL, with optional `USER:PASSWORD@` for basic authentication. It gets a POST of JSON with `id`,
+    /// `at`, `kind`, `title`, `text` and `times`, and where they apply `rule`, `device`, `point`, `value` and
+    /// `reminder`.
+    ///
+    /// A repeat has the same `id`. `kind` is the name of an alert, `message`, `test`, `clear`, `offline` or `online`.
+    /// `times` counts merged notifications, and `reminder` numbers the reminders of an alarm.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) webhook: Option<String>,
-    /// The URL of an ntfy topic.
+    /// The URL of an ntfy topic, with optional `USER:PASSWORD@`. It gets the title and the text. Alarms have the
+    /// highest priority.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ntfy: Option<String>,
-    /// A bearer token.
+    /// A bearer token for the receiver. By default none is sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The kinds of alert that the channel gets. By default it gets all.
+    /// The kinds of alert that the channel gets, besides the messages of rules. By default it gets all. Each alert is
+    /// sent once until its cause ends, also across restarts. A new channel gets those that are present.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alerts: Option<BTreeSet<Alert>>,
-    /// The milliseconds after which an alarm is sent again, until it ends or is acknowledged: at least 60000, or 0 for
-    /// never.
+    /// The milliseconds after which an alarm is sent again, until it ends or is acknowledged: from a minute to a day,
+    /// or 0 for never. The default is five minutes. At an ntfy server with a quota, reminders come at most hourly after
+    /// the first ten.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = REPEAT_NEVER, max = DAY), extend("default" = REPEAT_DEFAULT)))]
     pub repeat: Option<i64>,
-    /// True if the channel is told when an alarm has ended.
+    /// If true, the channel is told when an alarm's point is false again, but not if the point just becomes
+    /// unavailable. The default is false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all_clear: bool,
-    /// True if the home's provider shall tell the channel when the module goes offline and when it returns.
+    /// If true, the home's provider tells the channel when the module goes offline and when it returns. That needs
+    /// `--offline-notices` there, and a public address. The default is false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub offline: bool,
 }
@@ -70,13 +91,16 @@ pub struct Channel {
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub enum Alert {
-    /// A device signals an alarm, or a rule or a guard reports a danger.
+    /// A sensor of the class `moisture`, `smoke`, `gas`, `carbon_monoxide` or `safety` is on, a lock is jammed, or a
+    /// rule or a guard reports a danger. `problem` and `tamper` count too, unless the sensor is a diagnostic one.
     Alarm,
-    /// A device's battery is low.
+    /// A battery is at 15 % or less, or says that it is low. It can alert again once it has been above 30 %.
     Battery,
-    /// A device is unavailable, or has been silent for too long.
+    /// The broker or all main points of a device have been unavailable for 2 minutes, a point has exceeded its longest
+    /// silence by that, or a measuring sensor with a battery has been silent for 25 hours. A virtual point is never
+    /// dead.
     Dead,
-    /// A rule fails.
+    /// A rule fails. It can alert again once a run has succeeded.
     Rule,
 }
 

@@ -23,16 +23,25 @@ const CONDITIONS_MAX: usize = 20;
 /// The longest time for which a guard can be lifted, in milliseconds.
 pub const LIFT_MAX: i64 = 7 * DAY;
 
-/// Keeps a point at its safe value. It needs one of `while`, `longest` and `shortest_pause`.
+/// Keeps a point at its safe value, whatever rules, people and the device do. It needs one of `while`, `longest` and
+/// `shortest_pause`, and *holds* while one of them applies. A home may have 200 guards.
+///
+/// While it holds, contrary commands are refused, and the safe value is sent until the device confirms it. A minute
+/// without success is an alarm. At a lock or a cover, a person at the device wins, and anybody may `stop` a cover or a
+/// valve.
+///
+/// Two guards may ask for different values of one point only if their conditions exclude each other.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Guard {
-    /// The guard's name. In a request it is optional, and must equal the name in the path.
+    /// The guard's name: 1 to 64 of the characters `a-z`, `0-9`, `_` and `-`. In a request it is optional, and must
+    /// equal the name in the path.
     #[serde(default, skip_serializing)]
     #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     name: Option<String>,
-    /// A name for people, in any language.
+    /// A name for people, in any language, of up to 255 bytes. Messages and the web UI use it. By default they use the
+    /// name.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Title>"))]
     pub(crate) title: Option<String>,
@@ -42,16 +51,31 @@ pub struct Guard {
     /// The id of the point within its device.
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) point: String,
+    /// The value that the point has while the guard holds, such as `false`, `true` or `"off"`. For a cover it may be
+    /// `open` or `close`.
     pub(crate) safe: Value,
-    /// The guard holds while any of these does.
+    /// Up to 20 comparisons, tests for a loss, windows and alarms. The guard holds while any of them does. The first
+    /// two may have `for`.
+    ///
+    /// A lost sensor ends no condition, unless its device is deleted. It also turns off a point that the guard keeps
+    /// off above a temperature, unless another guard keeps that point on. The guard is then `failing`, and reports that
+    /// after a minute. The same holds for a sensor that changes its unit, until the guard's number is changed.
     #[serde(rename = "while", default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = CONDITIONS_MAX)))]
     pub(crate) conditions: Vec<GuardCondition>,
-    /// The milliseconds for which the point may have another value than the safe one.
+    /// The milliseconds for which the point may have another value than the safe one, from a second to 30 days. By
+    /// default there is no limit. Afterwards, without `shortest_pause`, a person can turn the point on again at once,
+    /// but rules and thermostats wait five minutes.
+    ///
+    /// If the safe value is `false`, a Shelly or Tasmota relay also gets this time as its own timer, which works while
+    /// the module is down. That is a Shelly's `toggle_after`, or Tasmota's `PulseTime` for up to 18 hours. It replaces
+    /// any `PulseTime` of your own. Do not use `PowerOnState 5`, with which that timer turns the relay on. A lift, or
+    /// deleting the guard, clears the timer.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     pub(crate) longest: Option<i64>,
-    /// The milliseconds for which the point keeps the safe value, each time that it has returned to it.
+    /// The milliseconds for which the point keeps the safe value each time that it returns to it, from a second to 30
+    /// days. By default there is no pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     pub(crate) shortest_pause: Option<i64>,
@@ -75,6 +99,7 @@ pub(crate) enum GuardCondition {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) struct AnyAlarm {
+    /// The kind of alarm, such as `smoke` or `moisture`. It covers detectors that are added later, too.
     pub(crate) alarm: AlarmClass,
 }
 

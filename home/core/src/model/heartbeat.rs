@@ -10,7 +10,8 @@ use super::{DAY, Error, invalid};
 /// The shortest time between two calls, in milliseconds.
 const INTERVAL_MIN: i64 = 10_000;
 
-/// A URL that the module calls regularly while it works.
+/// A URL that the module calls at its start and then regularly, so that a monitoring service notices when it stops. It
+/// makes no call while it cannot write to its database or has no broker. A failed call is repeated within 30 s.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -18,7 +19,7 @@ pub struct Heartbeat {
     /// An http or https URL, which gets a GET. It is a secret, because anyone who knows it can pretend that the module
     /// works.
     url: String,
-    /// The time between two calls, in milliseconds.
+    /// The time between two calls in milliseconds, from 10 seconds to a day. The default is a minute.
     #[serde(default = "default_interval")]
     #[cfg_attr(feature = "schema", schemars(range(min = INTERVAL_MIN, max = DAY)))]
     pub interval: i64,

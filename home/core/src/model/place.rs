@@ -16,17 +16,20 @@ use super::{DAY, Error, invalid};
 /// only once a year.
 const SEARCH_DAYS_MAX: usize = 380;
 
-/// The location of a home.
+/// The location of a home. It cannot lose what a rule, a guard or a thermostat needs.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Place {
-    /// An IANA time zone.
+    /// An IANA time zone, such as `Europe/Berlin`. Conditions on time need it. Without it, the days of consumption
+    /// follow UTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     zone: Option<String>,
+    /// Degrees north, from -90 to 90. Sunrise and sunset need it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = -90, max = 90)))]
     latitude: Option<f64>,
+    /// Degrees east, from -180 to 180. Sunrise and sunset need it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = -180, max = 180)))]
     longitude: Option<f64>,

@@ -121,11 +121,16 @@ pub(crate) struct RuleRun {
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub(crate) enum RunOutcome {
+    /// A command is not confirmed yet.
     Running,
+    /// All commands are confirmed, or an earlier value was restored.
     Done,
+    /// A further condition did not hold, the trigger came too soon, the conditions ended first, or a guard or another
+    /// rule refused the command.
     Skipped,
     /// A later change replaced the value that the rule was trying to set.
     Overridden,
+    /// A command was refused, expired or stayed unconfirmed, or a condition could not be tested.
     Failed,
     /// The rule's time passed while the module was down, or the clock jumped over it.
     Missed,
@@ -180,9 +185,11 @@ pub(crate) enum FindingKind {
     Failing,
     /// An alarm would reach nobody.
     Unheard,
-    /// A heater or a valve has no guard.
+    /// A valve, a point that a rule heats or waters with, or a switch with an English name such as "heater" has no
+    /// guard that turns it off.
     Unguarded,
-    /// Nobody would notice the death of a detector, or of a sensor that an automation needs.
+    /// Nobody would notice the death of a detector, or of a sensor that an automation needs. Or a guard waits for an
+    /// alarm that no detector signals.
     Unwatched,
 }
 

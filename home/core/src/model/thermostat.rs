@@ -31,26 +31,38 @@ const POINTS_MAX: usize = 20;
 
 const WEEK_ENTRIES_MAX: usize = 50;
 
-/// Makes a device with the points `value` (the dial), `mode`, `temperature` and `action`.
+/// Keeps a room warm. It is the device `virtual:NAME`, with four points.
+///
+/// `value` is the dial, from 5 to 35 °C or 41 to 95 °F. It starts at 20 °C or 68 °F. `mode` is `heat`, `away` or `off`.
+/// Members and rules set these two. `temperature` is the sensor's value.
+///
+/// `action` is `heating`, `idle` or `off`. Otherwise it names an obstacle: `window`, `lost` (the sensor), `paused`,
+/// `guarded` (a guard or a rule keeps the heater off) or `failing` (a heater does not obey). A thermostat whose heater
+/// a person or a rule has turned off is `paused` for an hour, or until the dial is turned.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Thermostat {
+    /// A temperature in °C or °F, which is also the unit of the other fields. While it is lost, the heaters are off.
     pub(crate) sensor: PointIds,
+    /// 1 to 20 switches, or points with the modes `heat` and `off`. Each is kept off above the upper limit, with an
+    /// open window, without the sensor, and in the mode `off`. It also goes off when the thermostat is deleted.
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = POINTS_MAX)))]
     pub(crate) heaters: Vec<PointIds>,
-    /// Contacts, which are `true` while they are open.
+    /// Up to 20 contacts, which are `true` while they are open. One that is lost counts as closed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = POINTS_MAX)))]
     pub(crate) windows: Vec<PointIds>,
-    /// The times at which the dial is turned.
+    /// Up to 50 times at which the dial is turned. A turn by hand lasts until the next one. After an outage, the latest
+    /// one applies. It needs the home's zone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = WEEK_ENTRIES_MAX)))]
     pub(crate) week: Vec<WeekEntry>,
-    /// The target in the mode `away`.
+    /// The target in the mode `away`, which ignores the dial. It has the dial's range. The default is 16 °C or 61 °F.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     away: Option<f64>,
-    /// The distance between turning on and turning off. The target lies in the middle.
+    /// The distance between turning on and turning off, from 0.1 to 10 degrees. The target lies in the middle. The
+    /// default is 1 °C or 2 °F.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0.1, max = 10)))]
     hysteresis: Option<f64>,
@@ -62,10 +74,13 @@ pub(crate) struct Thermostat {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) struct WeekEntry {
+    /// The time of day: `HH:MM`, `HH:MM:SS`, `sunrise` or `sunset`.
     at: TimeOfDay,
+    /// The days of the week, such as `["sat", "sun"]`. The default is every day.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Days>"))]
     days: Weekdays,
+    /// The dial's new value, from 5 to 35 °C or 41 to 95 °F.
     pub(crate) target: f64,
 }
 

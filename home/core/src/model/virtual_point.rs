@@ -37,52 +37,75 @@ pub(crate) const POWER_UNIT: &str = "W";
 /// The unit of computed energy.
 const ENERGY_UNIT: &str = "kWh";
 
-/// The owner's definition of a virtual point, which appears as the point `value` of the device `virtual:NAME`. It is
-/// computed if it has `compute` or `template`. Otherwise it is stored, and set by commands.
+/// A value that belongs to no device. It appears as the point `value` of the device `virtual:NAME`, and is *computed*
+/// if it has `compute` or `template`. Otherwise it is *stored*: a command sets it and is confirmed at once, and the
+/// value survives restarts.
+///
+/// A home may have 200. One cannot be deleted, or changed so that it no longer fits, while something else uses it. The
+/// history of a deleted point stays, and a new point of that name continues it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct VirtualPoint {
-    /// The point's name. In a request it is optional, and must equal the name in the path.
+    /// The point's name: 1 to 64 of the characters `a-z`, `0-9`, `_` and `-`. In a request it is optional, and must
+    /// equal the name in the path.
     #[serde(default, skip_serializing)]
     #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     name: Option<String>,
-    /// A name for people, in any language.
+    /// A name for people, in any language, of up to 255 bytes. Messages and the web UI use it. By default they use the
+    /// name.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Title>"))]
     pub(crate) title: Option<String>,
-    /// Required for a point that is set. A template gives a number by default.
+    /// `bool`, `number` or `text`. A stored point needs it. A template gives a number by default, and `compute`
+    /// determines it.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["bool", "number", "text", null])))]
     kind: Option<PointKind>,
+    /// The unit of a number. With `compute`, the default is the unit of the first input. A stored point whose unit is
+    /// changed returns to its initial value.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) unit: Option<String>,
-    /// The point's function, such as `window` or `humidity`.
+    /// The point's function in Home Assistant's terms, such as `window` or `humidity`. It selects the icon and the
+    /// words for on and off. With `compute`, the default is the class that all inputs share, unless it is that of an
+    /// alarm or a battery.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     class: Option<String>,
 
-    /// The values of a mode, whose type is `text`.
+    /// Up to 50 values of a stored `text`, which make it a mode, such as `["home", "away"]`. By default it takes any
+    /// text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = OPTIONS_MAX), inner(length(max = TEXT_BYTES_MAX))))]
     options: Vec<String>,
+    /// The lowest value of a stored number. By default there is none.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     min: Option<f64>,
+    /// The highest value of a stored number, above `min`. By default there is none.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     max: Option<f64>,
+    /// The increment of a stored number's control in the web UI, above 0.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     step: Option<f64>,
-    /// The value of a stored point until somebody sets it.
+    /// The value of a stored point until somebody sets it, and when its value no longer fits. The default is false, the
+    /// number in range that is closest to 0, or the first option.
     #[serde(skip_serializing_if = "Option::is_none")]
     initial: Option<Value>,
 
+    /// A built-in computation, in place of `template`. Numbers are rounded to six decimals. Inputs in °C and °F cannot
+    /// be mixed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) compute: Option<Computation>,
-    /// A Jinja template that prints the value. The inputs are `a`, `b`, `c` and so on, and together `values`.
+    /// A Jinja template of up to 8 KiB that prints the value, with the filters and limits of devices' templates. The
+    /// inputs are `a`, `b`, `c` and so on, and together `values`. It runs only when an input reports, also if it uses
+    /// `now()`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = 8192)))]
     pub(crate) template: Option<String>,
+    /// 1 to 20 points, which may be virtual too, but must not lead back to this one. The point is unavailable while any
+    /// input is lost, also with `any`. It is also unavailable if its template fails or an input changes its type, and
+    /// `/api/skipped` then has the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = INPUT_NAMES.len())))]
     pub(crate) inputs: Vec<ComputationInput>,
@@ -90,7 +113,8 @@ pub struct VirtualPoint {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) counter: Option<CounterKind>,
 
-    /// Makes this a device with several points. Its `unit` is taken from its sensor each time that it is saved.
+    /// Makes this a thermostat. Only `title` may stand beside it. Its `unit` is taken from its sensor each time that it
+    /// is saved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) thermostat: Option<Thermostat>,
 }
@@ -101,15 +125,23 @@ pub struct VirtualPoint {
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub(crate) enum Computation {
-    /// The first input minus the second.
+    /// The first of two numbers minus the second.
     Difference,
+    /// The sum of numbers. A sum of meters is a meter of the class `subtotal`, which rises by what they consume, and
+    /// does not fall when one is reset. A correction of an input does not reach it.
     Sum,
+    /// The mean of numbers.
     Mean,
+    /// The lowest of numbers.
     Min,
+    /// The highest of numbers.
     Max,
+    /// Whether at least one of the bools is true.
     Any,
+    /// Whether all of the bools are true.
     All,
-    /// The integral of one power over time.
+    /// A meter in kWh from one power. Each power counts until the next report, and the total is reported once a minute,
+    /// so a crash loses at most that. Nothing is added while the power is lost or negative, or the module is down.
     Energy,
 }
 
@@ -125,8 +157,10 @@ pub(crate) struct ComputationInput {
     /// The id of the point within its device.
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) point: String,
-    /// The unit in which the computation gets the input's number. It is recorded when the virtual point is saved, so
-    /// that a device that later reports in another unit does not silently change the result.
+    /// The unit in which the computation gets the input's number. By default it is the point's unit when the virtual
+    /// point is saved, so that a device that later reports in another unit does not silently change the result.
+    /// Multiples such as W and kW are converted. After a change between °C and °F, the virtual point is unavailable
+    /// until it is saved without this unit and its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) unit: Option<String>,

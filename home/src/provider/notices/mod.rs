@@ -68,13 +68,23 @@ const MASS_SILENCE_MIN: i64 = 10;
 #[command(next_help_heading = "Notices")]
 pub(super) struct NoticeOptions {
     /// Tell the channels of a home that ask for it when its module goes offline and when it returns
+    ///
+    /// Give it to every process with the collector role, which must reach the internet. Households choose the URLs, so
+    /// only public addresses get notices. If your internal services have public addresses, guard them with a firewall.
+    ///
+    /// A failed delivery is tried again for a day. If ten or more modules fall silent together and no other is heard,
+    /// the provider blames its own network, and sends nothing. A suspended home gets no notices.
     #[arg(long, env = "HEARSAY_HOME_OFFLINE_NOTICES", value_parser = crate::flags::bool_parser())]
     offline_notices: bool,
     /// Silence after which a module counts as offline for these notices
+    ///
+    /// It is from 40s to 24h.
     #[arg(long, env = "HEARSAY_HOME_OFFLINE_AFTER", value_name = "TIME", default_value = "3m")]
     #[arg(value_parser = parse_offline_after)]
     offline_after: i64,
     /// Private addresses that may get these notices, separated by commas: IP:PORT, or IP/BITS for a network
+    ///
+    /// Any household can post to them, so prefer one port to a network.
     #[arg(
         long,
         env = "HEARSAY_HOME_NOTICE_ALLOW",

@@ -1,5 +1,5 @@
-//! Streams all data of one home as JSON Lines, for the operator of the provider. `docs/home/homes.md` describes the
-//! format.
+//! Streams all data of one home as JSON Lines, for the operator of the provider. The help of `homes export` describes
+//! the format.
 
 use std::collections::BTreeSet;
 use std::io;

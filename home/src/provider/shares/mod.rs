@@ -33,6 +33,9 @@ const DEFAULT_STREAMS_MAX: usize = 2048;
 #[derive(Clone, Copy, clap::Args)]
 pub(super) struct FairShareOptions {
     /// Most readings a second that are taken from one home; the others wait at its module [default: no limit]
+    ///
+    /// It allows a burst of 5 s. With --broker, each collector allows this rate. A home can store at most this rate
+    /// times --keep.
     #[arg(
         long,
         env = "HEARSAY_HOME_QUOTA_RATE",
@@ -42,6 +45,8 @@ pub(super) struct FairShareOptions {
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
     quota_rate: Option<u32>,
     /// Most points with history in one home; beyond it, its readings wait at its module [default: no limit]
+    ///
+    /// They all wait until you raise the quota, or delete a device's history with `homes delete --device`.
     #[arg(
         long,
         env = "HEARSAY_HOME_QUOTA_POINTS",
@@ -60,6 +65,9 @@ pub(super) struct FairShareOptions {
     #[arg(conflicts_with = "database")]
     disk_reserve: Option<u32>,
     /// Megabytes at which the database takes no more readings; the reserve for PostgreSQL [default: no limit]
+    ///
+    /// PostgreSQL does not report free space. Leave room for its `max_wal_size` too. Deleted rows count until a `VACUUM
+    /// FULL`.
     #[arg(
         long,
         env = "HEARSAY_HOME_MAX_DATABASE_SIZE",
@@ -69,6 +77,8 @@ pub(super) struct FairShareOptions {
     #[arg(value_parser = value_parser!(u32).range(1..))]
     max_database_size: Option<u32>,
     /// Most event streams of all homes in this process [default: 2048 over HTTP, no limit over gRPC]
+    ///
+    /// Further ones get 429. If it is set, gRPC streams count too. Other requests have 2,048 more connections.
     #[arg(
         long,
         env = "HEARSAY_HOME_MAX_STREAMS",

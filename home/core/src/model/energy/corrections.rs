@@ -30,7 +30,8 @@ const TIME_MAX: i64 = 253_370_764_800_000;
 /// The largest amount of a period, in any unit.
 const AMOUNT_MAX: f64 = 1e15;
 
-/// A request for a correction. It has either `discard`, or `from`, `to` and `amount`.
+/// A request for a correction. It has either `discard`, or `from`, `to` and `amount`. It applies to both countings,
+/// follows a change of unit, and leaves the stored history as it is. A home may have 200.
 #[derive(Debug, Clone, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -42,13 +43,22 @@ pub struct CorrectionRequest {
     /// The id of the point within its device.
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
-    /// The time of the reading to discard.
+    /// The time of a reading to discard, from `/api/history`. Consumption and charts are then as if it had not come,
+    /// nor the repeats of its value next to it.
+    ///
+    /// It is refused if the meter has reported no other value since, or went on counting from this one: set the amount
+    /// then. After a jump, it is refused until the total has returned or five more values have come. A reading that has
+    /// expired cannot be discarded.
     pub(super) discard: Option<i64>,
-    /// The start of a quarter hour.
+    /// The start of the period in Unix milliseconds, at a whole quarter hour.
     from: Option<i64>,
-    /// The start of a quarter hour, at most 366 days after `from`.
+    /// The end of the period, at a whole quarter hour, and at most 366 days after `from`.
     to: Option<i64>,
-    /// The true consumption of the period up to now, in the point's unit.
+    /// The true consumption of the period up to now, in the point's unit. To lower it, the largest quarter hours are
+    /// cut. To raise it, all grow in proportion. It replaces an earlier amount for the same period.
+    ///
+    /// If the period has not ended, later consumption is added. It is then refused right after a small jump that may
+    /// still prove false: try again in the next quarter hour.
     amount: Option<f64>,
 }
 

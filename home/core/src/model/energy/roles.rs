@@ -28,22 +28,25 @@ pub(super) const METERS_MAX: usize = 200;
 const PRICE_MAX: f64 = 1e6;
 const CURRENCY_CHARACTERS_MAX: usize = 8;
 
-/// The owner's choice of meters and prices.
+/// The owner's choice of meters and prices. Prices apply to the past too. There are no tariffs by time of day.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct EnergySetup {
-    /// The chosen meters. Others count as consumers, or are left out.
+    /// Up to 200 meters with their roles. Those with one role are added up. A listed meter keeps its role under any
+    /// name, and its past after its removal. Others count as consumers, unless their name suggests a role or they
+    /// repeat another meter.
     #[cfg_attr(feature = "schema", schemars(length(max = METERS_MAX)))]
     meters: Vec<ChosenMeter>,
-    /// The price of a kWh from the grid.
+    /// The price of a kWh from the grid, at least 0. Without it there is no cost.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0, max = PRICE_MAX)))]
     pub(super) price: Option<f64>,
-    /// The payment for a kWh that goes into the grid.
+    /// The payment for a kWh that goes into the grid, at least 0. By default there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0, max = PRICE_MAX)))]
     pub(super) export_price: Option<f64>,
+    /// The label of the prices, such as `EUR`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = CURRENCY_CHARACTERS_MAX)))]
     pub(super) currency: Option<String>,
@@ -60,6 +63,7 @@ struct ChosenMeter {
     /// The id of the point within its device.
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     point: String,
+    /// What the meter measures.
     role: MeterRole,
     /// The server sets this to the point's unit. With it, the history of a meter still counts after its removal.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -27,38 +27,60 @@ pub(super) struct ConditionFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     point: Option<String>,
+    /// Holds while the point has this value. For an event, such as a button's press, write `true` in `when`.
     #[serde(skip_serializing_if = "Option::is_none")]
     is: Option<Value>,
+    /// Holds while the point's number is greater than this, in the point's unit.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     above: Option<f64>,
+    /// Holds while the point's number is less than this, in the point's unit.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     below: Option<f64>,
-    /// Tests whether the point is without a current value.
+    /// With `true`, holds while the point has no current value, and with `false`, while it has one. A point is lost if
+    /// it is unavailable, silent for too long, without a value or gone, and while the module has no broker. A
+    /// temperature of -100 °C or less is a probe's code for an error, and counts as no value. So do `error`,
+    /// `unavailable` and `unknown` in place of a number. After a start of the module, devices get a minute to
+    /// reconnect.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<bool>,
-    /// True if the rule runs whenever the point reports another value. It is only allowed in `when`.
+    /// If true, the rule runs whenever the point reports another value. It is only allowed in `when`, and without `for`
+    /// or `keep`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     changes: bool,
+    /// 1 to 20 comparisons, tests for a loss, or windows, but no events. The condition holds while one of them does. A
+    /// second one that begins to hold is no new trigger, whereas in an array in `when` it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(schema_with = "super::schema::alternatives"))]
     any: Option<Vec<Condition>>,
-    /// The milliseconds for which the condition must hold. It is only allowed in `when`.
+    /// The milliseconds for which the condition must have held, from a second to 30 days. A rule allows it only in
+    /// `when`. The timer survives a restart. Pausing the rule or changing its `when` cancels it.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     duration: Option<i64>,
+    /// The time of day that triggers the rule: `HH:MM`, `HH:MM:SS`, `sunrise` or `sunset`. It is only allowed in
+    /// `when`. Times need the home's zone, and the sun also needs its coordinates.
+    ///
+    /// A time that daylight saving skips occurs at the change of the clock, and a repeated time only once. A run that
+    /// is 10 s late or more is `missed`, and only turns things off. While the clock is before 2024, it counts as not
+    /// set, and no condition on time holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     at: Option<TimeOfDay>,
-    /// The milliseconds that are added to `at`, up to 12 hours either way.
+    /// The milliseconds that are added to `at`, up to 12 hours either way. The default is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<i64>,
+    /// The start of the window: `HH:MM`, `HH:MM:SS`, `sunrise` or `sunset`. The default is midnight.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<TimeOfDay>,
+    /// The end of the window, written as `after`. The default is midnight. It may be on the next day, but a window from
+    /// a fixed time to `sunset` ends on the same day. The window is empty when sunrise or sunset has moved past its
+    /// other end.
     #[serde(skip_serializing_if = "Option::is_none")]
     before: Option<TimeOfDay>,
+    /// The days on which the time occurs or the window begins, such as `["sat", "sun"]`. The default is every day.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Days>"))]
     days: Weekdays,
-    /// The months in which the window begins, from 1 for January.
+    /// The months in which the window begins, from 1 for January to 12. The default is every month.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(min = 1), inner(range(min = 1, max = 12))))]
     months: Option<BTreeSet<i8>>,
@@ -175,25 +197,32 @@ pub(super) struct ActionFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     point: Option<String>,
+    /// The value to set: a boolean, a number within the point's range, or a text, as the point's type demands.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Value>,
+    /// With `true`, sets the opposite of the point's value, or of its open command's. A point with an unknown value is
+    /// turned on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(extend("enum" = [true])))]
     toggle: bool,
-    /// The amount that is added to a number, within the point's range.
+    /// The amount that is added to the point's number, or to its open command's, within the point's range. It may be
+    /// negative. The brightness of a lamp that is off counts as 0.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     step: Option<f64>,
-    /// The point whose value is taken.
+    /// The point whose value is taken. A number is converted to the unit of the point that is set, and kept within its
+    /// range.
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<PointIds>,
+    /// The name of a scene to run.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Id>"))]
     scene: Option<String>,
-    /// The text of a notification.
+    /// The text of a notification, of up to 255 bytes. `{device}` and `{value}` stand for those of the point that has
+    /// triggered the rule. If that point is an alarm, so is the notification.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     notify: Option<String>,
-    /// The name of the channel. Without one, the text goes to all.
+    /// The name of the channel that gets the text. By default all do.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Name>"))]
     channel: Option<String>,

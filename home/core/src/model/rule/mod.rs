@@ -22,53 +22,110 @@ pub(super) use check::prefix_field;
 /// The ends of the ids of the points that light a lamp when they are set, after the id of the lamp.
 const LAMP_SETTINGS: [&str; 4] = [".brightness", ".color", ".color_temp", ".effect"];
 
-/// An automation that carries out actions when a condition becomes true.
+/// An automation that carries out actions when a condition becomes true. It runs in the module.
+///
+/// A rule without `keep` runs once for each trigger. A trigger is a matching event, the rule's time, or a fresh report
+/// that makes `when` true after it was false or unknown. A retained message that is delivered again is no fresh report.
+///
+/// A rule that turns a point off because of an alarm or a limit holds it off while the cause lasts, and the commands of
+/// other rules are refused. Above a temperature, a person's commands are refused too, except at a cover. At an alarm, a
+/// person's command wins, but a change at the device is undone, because a power cut looks the same. At another limit, a
+/// person always wins. Lights are never held, nor is a fan by a limit. Neither is anything by illuminance, or by a
+/// power, current, humidity or carbon dioxide below a limit, which only marks the end of a job.
+///
+/// An "off" at a time or after a duration is repeated until the device confirms it, except for lights and covers. If
+/// the module was down, it happens afterwards, unless the next scheduled "on" has passed too.
+///
+/// A rule stops if a point that it uses with a number changes its unit. It runs again when the number is changed, the
+/// unit returns, or the rule is resumed. Rules that trigger each other are stopped after at most two rounds, unless the
+/// cycle has a `for` or `linger` of 10 s or more. A loop through the room, as from a lamp to a light sensor, is not
+/// detected.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// The rule's name. In a request it is optional, and must equal the name in the path.
+    /// The rule's name: 1 to 64 of the characters `a-z`, `0-9`, `_` and `-`. In a request it is optional, and must
+    /// equal the name in the path.
     #[serde(default, skip_serializing)]
     #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     pub(crate) name: Option<String>,
-    /// A name for people, in any language.
+    /// A name for people, in any language, of up to 255 bytes. Messages and the web UI use it. By default they use the
+    /// name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Title>"))]
     pub(crate) title: Option<String>,
-    /// The triggers, each of which runs the rule. A rule with `keep` has exactly one.
+    /// The condition that triggers the rule, or an array of up to 10, each of which triggers it. A rule with `keep` has
+    /// exactly one.
     #[serde(serialize_with = "json::one_or_many::serialize")]
     #[serde(deserialize_with = "json::one_or_many::deserialize")]
     #[cfg_attr(feature = "schema", schemars(schema_with = "schema::triggers"))]
     pub(crate) when: Vec<Condition>,
-    /// Further conditions, all of which must hold too.
+    /// Up to 10 further conditions, all of which must hold at the moment of the run. If one tests a point that is
+    /// unavailable or unknown, the run fails.
     #[serde(rename = "if", default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(schema_with = "schema::further_conditions"))]
     pub(crate) only_if: Vec<Condition>,
+    /// An action, or an array of up to 20. They start together, and one that fails does not stop the others. With the
+    /// values of its scenes, a rule may have 80.
     #[serde(serialize_with = "json::one_or_many::serialize")]
     #[serde(deserialize_with = "json::one_or_many::deserialize")]
     #[cfg_attr(feature = "schema", schemars(schema_with = "schema::actions"))]
     pub(crate) then: Vec<Action>,
-    /// True if the rule keeps trying for as long as its conditions hold and its commands are not confirmed.
+    /// If true, the rule tries until its devices confirm, for as long as its conditions hold. It therefore also acts
+    /// when it is saved, after a restart, and when an absent device returns. The default is false.
+    ///
+    /// The pause after a failed try doubles from 5 s to 5 minutes. If a device already had the value, the rule stops
+    /// after three tries. A notification is sent once each time that the conditions begin to hold. While a sensor is
+    /// lost, the rule sends nothing.
+    ///
+    /// A later change by a person or a rule stands until the conditions begin anew. If a device returns from an absence
+    /// with another value, the rule tries again only if it turns off, heats, waters, cools or drains, and never for a
+    /// light. A rule on motion that has acted ignores its `if` on illuminance until the motion ends, because its own
+    /// lamp changes that.
+    ///
+    /// It cannot be combined with events, `at`, `changes`, several triggers, `min_interval`, `toggle`, `step`, `from`,
+    /// or points that cannot confirm a command. Use a window in place of `at`, and `any` in place of several triggers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keep: bool,
-    /// True if the points that the rule has set get their earlier values back when its conditions end. It needs `keep`.
+    /// If true, each point gets its earlier value back when the conditions end, and when the rule is paused or deleted.
+    /// It needs `keep`. The default is false.
+    ///
+    /// Nothing is restored if a person or a rule without `restore` has set the point otherwise since, or if the earlier
+    /// value was unknown. If two such rules set one point, the later one's value applies until it ends, and after both
+    /// the value from before the first. The earlier values survive a restart.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restore: bool,
-    /// The milliseconds from the end of the conditions until the earlier values are restored. It needs `restore`.
+    /// The milliseconds from the end of the conditions until the earlier values are restored, from a second to 30 days.
+    /// Conditions that begin again cancel the wait. It needs `restore`. By default there is no wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     pub(crate) linger: Option<i64>,
-    /// True if other rules with `keep` must wait with their values until this rule gives its points back. It needs
-    /// `restore`.
+    /// If true, other rules wait with a different value until this rule's conditions end, so that a schedule does not
+    /// heat against an open window. It needs `restore`. The default is false.
+    ///
+    /// People never wait. Neither do rules on events, other rules with `priority`, and rules that turn off because of
+    /// an alarm, a limit or a loss. A rule against frost does wait, so make that a guard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) priority: bool,
-    /// The shortest time between two runs in milliseconds, by default 1000. A rule with `keep` has none.
+    /// The shortest time between two runs in milliseconds, from 0 to 30 days. The default is 1000. An earlier trigger
+    /// is dropped. With the default, a rule that only sets states runs a second later instead, if its trigger still
+    /// holds. A rule with `keep` has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 0, max = DURATION_MAX)))]
     pub(crate) min_interval: Option<i64>,
+    /// If true, the rule does nothing. The default is false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) paused: bool,
-    /// The value that the rule's points get when it loses its sensor, or is paused or deleted.
+    /// The value that the rule's points get when its sensor is lost or changes its unit. Pausing or deleting the rule
+    /// applies it too, but never starts a device. By default the module infers it from the trigger.
+    ///
+    /// What the rule has turned on below a limit or for dry soil goes off. What it has turned on above a limit, at an
+    /// alarm, or against frost (below at most 7.5 °C) stays as it is, and a sensor that is lost for 20 s is then an
+    /// alarm. For a distance, above and below are swapped.
+    ///
+    /// Anything else goes off if the rule has `restore`, or if another rule turns it off on the same sensor or at a
+    /// time. Only this last case applies to lights, and to triggers on illuminance, electricity, batteries or prices.
+    /// Covers never move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) safe: Option<Value>,
 }
@@ -271,22 +328,28 @@ pub struct PointTarget {
     /// The id of the point within its device.
     #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
+    /// The value to set: a boolean, a number within the point's range, or a text, as the point's type demands.
     pub value: Value,
 }
 
-/// A set of values for several points, which are set together.
+/// A set of values for several points, which are set together. The owner edits scenes, and members run them. A scene
+/// sets all that it has, whoever runs it, and also if a point has changed its unit. It cannot be deleted while a rule
+/// uses it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Scene {
-    /// The scene's name. In a request it is optional, and must equal the name in the path.
+    /// The scene's name: 1 to 64 of the characters `a-z`, `0-9`, `_` and `-`. In a request it is optional, and must
+    /// equal the name in the path.
     #[serde(default, skip_serializing)]
     #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     pub(crate) name: Option<String>,
-    /// A name for people, in any language.
+    /// A name for people, in any language, of up to 255 bytes. Messages and the web UI use it. By default they use the
+    /// name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Title>"))]
     pub(crate) title: Option<String>,
+    /// 1 to 80 points with their values. A lamp that the scene turns off gets none of its brightnesses or colours.
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = TARGETS_MAX)))]
     pub set: Vec<PointTarget>,
 }

@@ -27,8 +27,10 @@ const SILENCE_LIMIT_MAX: i64 = 30 * DAY;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DeviceSettings {
+    /// The owner's name for the device.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// The owner's choice of its room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) room: Option<String>,
     /// The time that the device has to confirm a command, in milliseconds.
@@ -46,10 +48,13 @@ pub struct DeviceSettings {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct PointSettings {
+    /// The owner's name for the point.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// The owner's choice between `number` and `text`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub(crate) kind: Option<PointKind>,
+    /// The owner's label for its unit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unit: Option<String>,
     /// The milliseconds without a fresh report after which the point is unavailable.
@@ -67,19 +72,21 @@ pub(crate) struct PointSettings {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schemars(rename = "Label"))]
 pub struct DevicePatch {
-    /// Null or empty returns to the device's own name.
+    /// The device's name, of up to 255 bytes. Null or empty returns to the device's own name.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     name: Option<String>,
-    /// Null or empty returns to the room that the device suggests, if any.
+    /// The device's room, of up to 255 bytes. Names that differ only in case are one room. Null or empty returns to the
+    /// room that the device suggests, if any.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     room: Option<String>,
-    /// The time that the device has to confirm a command, in milliseconds.
+    /// The milliseconds that the device has to confirm a command, from a second to 10 minutes. By default it has until
+    /// the command's deadline, and a cover has a minute. The deadline for publishing does not change.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<i64>", range(min = 1000, max = CONFIRM_WITHIN_MAX)))]
     confirm_within: FieldPatch<i64>,
-    /// True if the overview shall show the device first.
+    /// If true, the overview shows the device first, for the whole household. The default is false.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(!default))]
     favourite: Option<bool>,
@@ -100,21 +107,32 @@ fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<St
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schemars(rename = "Custom"))]
 struct PointPatch {
+    /// The point's name, of up to 255 bytes.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     name: Option<String>,
-    /// Only a read-only number or text can get another type.
+    /// `number` or `text`, for a read-only point of the other type, such as a sensor that reports `142` without a unit.
+    /// Earlier readings stay as they are.
     #[serde(rename = "type", default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<PointKind>", extend("enum" = ["number", "text", null])))]
     kind: FieldPatch<PointKind>,
+    /// The unit of a number. It is only a label, and converts no values.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     unit: Option<String>,
-    /// The milliseconds without a fresh report after which the point is unavailable.
+    /// The point's longest silence: the milliseconds without a fresh report after which it is unavailable and lost,
+    /// from 10 seconds to 30 days. It also runs while the module is down, and for a point that has never reported.
+    /// Commands are still sent. Choose well above the interval at which the sensor repeats an unchanged value.
+    ///
+    /// By default the module infers one for detectors, and for numbers that guards, thermostats and protective rules
+    /// need, once they have reported six times at one interval, and once with an unchanged value. It is three
+    /// intervals, and at least a minute.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
     #[cfg_attr(feature = "schema", schemars(range(min = SILENCE_LIMIT_MIN, max = SILENCE_LIMIT_MAX)))]
     silence_max: FieldPatch<i64>,
+    /// The alarm that the value `true` of any bool point signals. `none` silences a point whose class would be an
+    /// alarm, such as a rain sensor. By default the point's class decides.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<AlarmClass>"))]
     alarm: FieldPatch<AlarmClass>,

@@ -35,18 +35,22 @@ pub enum Role {
     Owner,
 }
 
-/// The rights of a key's holder.
+/// The rights of a key's holder. Only a hash of the key is stored. Revoking a key ends its event streams within a
+/// second.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Key {
+    /// The key's name: up to 64 letters of any language. The logbook shows it as the sender of commands.
     #[cfg_attr(feature = "schema", schemars(with = "schema::Name"))]
     pub name: String,
+    /// What the holder may do.
     pub role: Role,
     /// The ids of the devices that a guest may use. The list is required for a guest, and not allowed otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(inner(length(max = TEXT_BYTES_MAX))))]
     pub devices: Option<BTreeSet<String>>,
+    /// The time at which the key stops working, in Unix milliseconds. By default it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_at: Option<i64>,
 }
