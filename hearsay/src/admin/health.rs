@@ -22,7 +22,8 @@ pub(crate) struct HealthArguments {
     /// Only these hosts, as for `hearsay exec`.
     #[arg(long, value_name = "HOSTS")]
     on: Option<String>,
-    /// Fail also if one of the hosts lacks a component that is listed, or the versions differ.
+    /// Fail also if one of the hosts lacks a component that is listed, or the versions differ. Without it, the command
+    /// exits with 1 unless all listed components are healthy.
     #[arg(long)]
     strict: bool,
 }

@@ -22,6 +22,9 @@ pub(crate) enum StackCommand {
         name: String,
     },
     /// Add a stack, or a new version of one.
+    ///
+    /// This needs the role admin in all clusters, because the scripts run as root. A stack may have up to 16 MiB, and
+    /// cannot be removed.
     Add {
         /// The folder with stack.toml, or a tar archive of it.
         #[arg(value_name = "DIR")]

@@ -73,27 +73,31 @@ const SHELLS: [&str; 12] = [
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewBatch {
-    /// The hosts, as for a stage.
+    /// The hosts, as for a stage. They are chosen once, at the start.
     pub on: Select,
-    /// Program and arguments. `{}` in an argument stands for the item, which is also in `HEARSAY_ITEM`.
+    /// Program and arguments. `{}` in an argument stands for the item, which is also in `HEARSAY_ITEM`. With a script
+    /// in `options`, these are the script's name and its arguments.
     #[cfg_attr(feature = "schema", schemars(length(min = 1), example = vec!["factor", "{}"]))]
     pub command: Vec<String>,
-    /// The number of items, if the items are the numbers from 0 to `count - 1`.
+    /// The number of items, up to a million, if the items are the numbers from 0 to `count - 1`. A batch has one of
+    /// `count`, `items` and `artifact`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ITEMS_MAX), example = 1000))]
     pub count: Option<u32>,
-    /// The items.
+    /// The items, each of up to 4,096 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(min = 1), inner(length(max = ITEM_BYTES_MAX))))]
     pub items: Option<Vec<String>>,
-    /// An uploaded file of UTF-8 text, with an item on each line that is not blank.
+    /// The SHA-256 of an uploaded file of UTF-8 text, with an item on each line that is not blank. Up to a million
+    /// items and 256 MiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Digest>,
-    /// Number of further attempts for an item that failed or was lost.
+    /// Number of further attempts for an item that failed or was lost, up to 100. A lost attempt may still be running.
+    /// Default: 0.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(range(max = RETRIES_MAX)))]
     pub retries: u32,
-    /// Time that one attempt may take.
+    /// Time that one attempt may take. Default: `1h`.
     #[serde(default, with = "super::duration::option", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1h")))]
     pub timeout: Option<Duration>,
@@ -111,7 +115,8 @@ pub struct NewBatch {
     /// Also replaces GNU parallel's `{.}`, `{/}`, `{//}`, `{/.}`, `{#}` and `{%}`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expand: bool,
-    /// The number of failed items at which the waiting items are cancelled.
+    /// The number of items that may fail, after their retries, until the waiting items are cancelled. Default: no
+    /// limit.
     #[serde(default, skip_serializing_if = "is_default")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub max_failures: Option<u32>,

@@ -271,67 +271,87 @@ impl Scan {
 pub struct NewPatch {
     /// The hosts, as in a job.
     on: Select,
-    /// Names, patterns with `*`, or `NAME=VERSION`. Default: all.
+    /// Up to 200 names, patterns with `*`, or `NAME=VERSION`, without an architecture. A host that lacks a named
+    /// package skips it. Default: all installed packages.
     #[serde(default)]
     packages: Vec<String>,
-    /// Only packages with a security update.
+    /// Upgrade only packages that have a security update. They get their newest version. Default: false.
     #[serde(default)]
     security: bool,
-    /// Names or patterns of packages that must not change.
+    /// Up to 200 names or patterns of packages that must not change. The patch fails if a chosen package needs one of
+    /// them to change.
     #[serde(default)]
     exclude: Vec<String>,
-    /// Units that are restarted where they run.
+    /// Up to 64 systemd units to restart on the hosts where they run, if packages have changed there or the unit uses
+    /// replaced files.
     #[serde(default)]
     restart: Vec<String>,
-    /// Restart the units that use replaced files. The default is true, unless `no_needrestart` is set.
+    /// Restart the units that use replaced files, except those that carry sessions, the network or guests. Default:
+    /// true, unless `no_needrestart` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restart_stale: Option<bool>,
-    /// Use the package lists as they are.
+    /// Use the hosts' package lists as they are. Default: false, so that a repository which fails stops the patch.
     #[serde(default)]
     no_refresh: bool,
+    /// The package manager, for hosts that have both. Default: that of each host's system.
     manager: Option<Manager>,
+    /// Which hosts reboot after their installation: those where it is `needed`, or all with `always`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reboot: Option<RebootRule>,
+    /// Install the versions that earlier patches have tested: `{"patch": 7}` or `{"hosts": "env=test"}`. Default: the
+    /// newest versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     like: Option<Like>,
-    /// The files of installed packages that hosts cannot get any more.
+    /// The SHA-256 of up to 200 uploaded files of installed packages, for hosts that find them nowhere else. A rollback
+    /// needs these files.
     #[serde(default)]
     previous: Vec<Digest>,
-    /// With apt: rebuild such files from the hosts.
+    /// apt: rebuild the file of an installed package from the host's files, if a rollback needs it and it is found
+    /// nowhere. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     repack: bool,
-    /// Keep needrestart from restarting daemons.
+    /// apt: keep needrestart from restarting daemons, during the installation and its rollback. Default: false, unless
+    /// `restart_stale` is false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     no_needrestart: bool,
-    /// Number of hosts that must succeed before the others.
+    /// Number of hosts that must succeed before any other host changes. They are the first by name, but the host of a
+    /// service's leader comes last. Default: 1.
     #[cfg_attr(feature = "schema", schemars(extend("default" = 1)))]
     canary: Option<u32>,
-    /// Hosts that change at once: a number, 0 for all, or a percentage. Default: a tenth, rounded up.
+    /// Number of hosts that change at once, also in a rollback: a number, 0 for all, or a percentage such as `25%`.
+    /// Default: a tenth, rounded up.
     parallel: Option<Parallel>,
-    /// Shell command that succeeds on a healthy host.
+    /// A command for `sh -c` that succeeds within 10 s on a healthy host. Up to 4,096 bytes. Viewers of the hosts can
+    /// read it.
     check: Option<String>,
-    /// Time within which the health check must pass.
+    /// Time within which a changed host must pass its health check, and for which a host waits until its services can
+    /// spare it. In whole seconds, up to a day. Default: `1m`.
     #[serde(default, with = "duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1m")))]
     ready: Option<Duration>,
-    /// Time for which it must then pass every second.
+    /// Time for which the health check must then pass every second. In whole seconds, up to a day. Default: `10s`.
     #[serde(default, with = "duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "10s")))]
     soak: Option<Duration>,
-    /// For each of preparing, installing and restoring.
+    /// Time limit for each of preparing (with the download), installing and restoring on a host. `ready` and `soak` are
+    /// added to it. In whole seconds, from `1s` to a day. Default: `30m`.
     #[serde(default, with = "duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "30m")))]
     timeout: Option<Duration>,
-    /// Leave out hosts that are not connected.
+    /// Leave out hosts that are not connected, which keep their versions. Default: false, so that such a host prevents
+    /// the start.
     #[serde(default)]
     skip_absent: bool,
-    /// Change hosts without regard to the services that have members there.
+    /// Change the hosts of a service without taking turns, without asking whether it can spare them, and without
+    /// checking its members. A quorum may be lost. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     ignore_services: bool,
-    /// A failure leaves every host as it is.
+    /// A failure stops the rollout, and leaves every host as it is. No later rollback is possible either. Default:
+    /// false.
     #[serde(default)]
     no_rollback: bool,
-    /// Patch an inconsistent host.
+    /// Patch a host although it has an inconsistent component or an unfinished patch. It does not imply
+    /// `ignore_services`. Default: false.
     #[serde(default)]
     force: bool,
 }

@@ -52,105 +52,126 @@ pub struct NewUpdate {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 struct RequestFields {
-    /// Of the component, and of its package or container.
+    /// Name of the component, and of its package or container: up to 64 letters, digits and `._+-`, with a letter or
+    /// digit first.
     #[cfg_attr(feature = "schema", schemars(example = &"web", length(max = super::text::NAME_MAX)))]
     name: String,
-    /// For a package: its exact version.
+    /// The new version: up to 128 letters, digits and `._+-~:^`, with a letter or digit first. apt needs the package's
+    /// whole version, such as `1:2.0-3`. For dnf, the epoch and the release may be left out. It may be older than the
+    /// installed version.
     #[cfg_attr(feature = "schema", schemars(length(max = super::release::VERSION_BYTES_MAX), example = &"2.0"))]
     version: String,
-    /// The way in which the component is installed.
+    /// The way in which the component is installed. A later update of the component cannot change it.
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["archive", "apt", "dnf", "container", "driver"])))]
     kind: Kind,
     /// The hosts, as in a job.
     on: Select,
-    /// The archive, module, package file or saved image.
+    /// The SHA-256 of an uploaded file: the archive, the uncompressed kernel module, the package file, or the image
+    /// that `docker save` wrote. Without it, packages and images come from their repositories.
     artifact: Option<Digest>,
-    /// Packages: the file of the installed version.
+    /// Packages: the SHA-256 of the uploaded file of the installed version, for hosts that find it nowhere else. A
+    /// rollback needs that file.
     previous: Option<Digest>,
-    /// Packages: the files of further installed packages.
+    /// Packages: like `previous`, for further packages that change. Both keys together name up to 200 files.
     #[serde(default)]
     more_previous: Vec<Digest>,
-    /// apt: rebuild the file of an installed package from the host, if it is found nowhere.
+    /// apt: rebuild the file of an installed package from the host's files, if a rollback needs it and it is found
+    /// nowhere. Default: false.
     #[serde(default)]
     repack: bool,
-    /// apt: keep needrestart from restarting daemons.
+    /// apt: keep needrestart from restarting daemons. Default: false.
     #[serde(default)]
     no_needrestart: bool,
-    /// Archives without hooks: the folder with `releases` and `current`.
+    /// Archives: an absolute path of up to 1,024 bytes. The archive is unpacked there as `releases/VERSION`, the link
+    /// `current` is switched to it, and no hooks run. A component cannot move to another folder.
     into: Option<String>,
-    /// With `into`: keep a folder that contains all of the archive.
+    /// With `into`: keep a folder that contains all of the archive. Default: false, so that its content becomes the
+    /// release, unless it has a name such as `bin` or `usr`.
     #[serde(default)]
     keep_top: bool,
-    /// With `into`: paths within the release that last across versions.
+    /// With `into`: folders or files of the release that last across versions, as links into the folder `shared`. Up to
+    /// 32 relative paths, which must not overlap.
     #[serde(default)]
     shared: Vec<String>,
-    /// With `into`: true insists on the owners that the archive names, and false gives all files to the agent's user.
-    /// By default the owners are kept, except for one unknown owner of public files.
+    /// With `into`: true insists on the owners that a tar archive names, and false gives all files to the agent's user.
+    /// By default the owners are kept, unless all files are public and have one owner whom the host does not know.
     keep_owners: Option<bool>,
-    /// Archives: start the new version without the files that programs have written into the old release.
+    /// Archives: start the new version without the files that programs have written into the old release, and without
+    /// shared data that is gone. Default: false, so that the update fails instead.
     #[serde(default)]
     leave_files: bool,
-    /// Archives: accept symbolic links that lead anywhere.
+    /// Archives: accept symbolic links that lead anywhere, as a Python venv needs. Default: false.
     #[serde(default)]
     outside_links: bool,
-    /// Containers: remove the old images that no rollback needs.
+    /// Containers: remove the images that this component has used and no container uses, except those of its last three
+    /// versions. Default: false.
     #[serde(default)]
     prune: bool,
-    /// Containers: use the image that each host has.
+    /// Containers: use the image that each host has, instead of pulling it. Default: false.
     #[serde(default)]
     no_pull: bool,
-    /// Keep each host's services, check and shared paths, and the options of its container. The default of a request is
-    /// true.
+    /// Keep each host's former `services` and `shared` paths, its `check` unless the request has one, and the options
+    /// of its container. Default: true.
     inherit: Option<bool>,
-    /// Fail before any change if a host has a newer version.
+    /// Fail before any change if a host has a newer version. Default: false.
     #[serde(default)]
     no_downgrade: bool,
-    /// With `no_downgrade`: skip such a host instead.
+    /// With `no_downgrade`: skip such a host instead. Default: false.
     #[serde(default)]
     skip_newer: bool,
-    /// Containers: the image.
+    /// Containers: the image, by tag or digest, in up to 255 bytes.
     image: Option<String>,
-    /// Containers: options of `docker run`, then `--` and a command.
+    /// Containers: options of `docker run` other than `--rm` and `--name`, and then optionally `--` and a command. Up
+    /// to 16 KiB. Viewers of the hosts can read them.
     #[serde(default)]
     arguments: Vec<String>,
-    /// Drivers and DKMS packages: the kernel module.
+    /// Drivers and DKMS packages: the kernel module, which is reloaded. Default for a driver: `name`.
     module: Option<String>,
-    /// Number of hosts that must succeed before the others.
+    /// Number of hosts that must succeed before any other host changes. They are the first by name, but the host of a
+    /// service's leader comes last. Default: 1.
     #[cfg_attr(feature = "schema", schemars(extend("default" = 1)))]
     canary: Option<u32>,
-    /// Hosts that change at once: a number, 0 for all, or a percentage. Default: a tenth, rounded up.
+    /// Number of hosts that change at once, also in a rollback: a number, 0 for all, or a percentage such as `25%`.
+    /// Default: a tenth, rounded up.
     parallel: Option<Parallel>,
-    /// Units that are stopped for the installation, and must be active after it.
+    /// Up to 64 systemd units that are stopped for the installation, and must be active after it.
     #[serde(default)]
     services: Vec<String>,
-    /// Shell command that succeeds on a healthy host.
+    /// A command for `sh -c` that succeeds within 10 s on a healthy host. Up to 4,096 bytes. Viewers of the hosts can
+    /// read it.
     check: Option<String>,
-    /// Time within which the health check must pass.
+    /// Time within which a changed host must pass its health check, and for which a host waits until its services can
+    /// spare it. In whole seconds, up to a day. Default: `1m`.
     #[serde(default, with = "duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1m")))]
     ready: Option<Duration>,
-    /// Time for which it must then pass every second.
+    /// Time for which the health check must then pass every second. In whole seconds, up to a day. Default: `10s`.
     #[serde(default, with = "duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "10s")))]
     soak: Option<Duration>,
-    /// Interval of the health tracker.
+    /// Interval of the health checks after the update. In whole seconds, from `1s` to a day. Default: `1m`.
     #[serde(default, with = "duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1m")))]
     every: Option<Duration>,
-    /// For each of preparing, installing and restoring.
+    /// Time limit for each of preparing (with the download), installing and restoring on a host. `ready` and `soak` are
+    /// added to it. In whole seconds, from `1s` to a day. Default: `10m`.
     #[serde(default, with = "duration::option")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "10m")))]
     timeout: Option<Duration>,
-    /// Leave out hosts that are not connected.
+    /// Leave out hosts that are not connected, which keep their versions. Default: false, so that such a host prevents
+    /// the start.
     #[serde(default)]
     skip_absent: bool,
-    /// Change hosts without regard to the services that have members there.
+    /// Change the hosts of a service without taking turns, without asking whether it can spare them, and without
+    /// checking its members. A quorum may be lost. Default: false.
     #[serde(default)]
     ignore_services: bool,
-    /// A failure leaves every host as it is.
+    /// A failure stops the rollout, and leaves every host as it is. No later rollback is possible either. Default:
+    /// false.
     #[serde(default)]
     no_rollback: bool,
-    /// Install over an inconsistent component.
+    /// Install even over an inconsistent component, and on hosts that have this release already. It does not imply
+    /// `ignore_services`. Default: false.
     #[serde(default)]
     force: bool,
 }

@@ -51,41 +51,51 @@ pub type Settings = BTreeMap<String, Value>;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!deny_unknown_fields, transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// Name of the stack.
+    /// Name of the stack: up to 64 letters, digits and `_`, with a letter first. Once a stack with the name of a
+    /// built-in one is added, the name means that stack, and the built-in one is `NAME=VERSION`.
     pub name: String,
-    /// The version of the stack. Any change to the stack's content needs a new version.
+    /// Version of the stack: up to 64 letters, digits and `-_.`. A version never changes once it is added, so each edit
+    /// of the stack needs a new one.
     pub version: String,
-    /// The format of `stack.toml`. The roles' optional scripts run only from format 2, and the shared folder `scripts`
-    /// counts only from format 3, because older stacks may use the same file names for other purposes.
+    /// The format of the stack, from 1 to 4. Use 4 for a new stack. Default: 1.
+    ///
+    /// Format 2 adds most optional scripts, `shrink` and `successor`. Format 3 adds the folder `scripts`, `optional`,
+    /// `leave_by`, `stop_signal` and `user_in_demo`. Format 4 adds the folder `client`, `allow.sh`, `resume.sh`,
+    /// `rescue.sh`, `password`, `unsafe`, `when_empty` and `rescue_by`. Earlier formats may use those file names for
+    /// other purposes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub format: Option<u32>,
-    /// A description for users, in one line.
+    /// A description for users, in one line of up to 4,096 bytes.
     #[serde(default)]
     pub description: String,
-    /// The stacks that this stack depends on. A service of each must exist first.
+    /// The names of the stacks that this stack depends on. A service of each must exist first in the same cluster, and
+    /// is chosen with `--use`. Default: none.
     #[serde(default)]
     pub needs: Vec<String>,
-    /// True if a service needs a package: an archive with the software.
+    /// True if each service needs `--package`, a tar archive with the software, which the hosts unpack. Default: false.
     #[serde(default)]
     pub package: bool,
-    /// True if this version of the stack has run only against stand-ins for the real software.
+    /// True if this version of the stack has run only against stand-ins for the real software. Default: false.
     #[serde(default)]
     pub untested: bool,
-    /// The defaults, which fix the names and types of settings.
+    /// Up to 256 settings with their defaults, which also fix their types: string, integer, float or boolean. A name
+    /// has letters, digits and `_`, with a letter first. A string is one line of up to 4,096 bytes.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "ServiceSettings", transform = no_default))]
     pub settings: Settings,
-    /// Present if the templates pass settings named `conf.NAME` to the software.
+    /// If this table is present, users may set up to 256 further settings named `conf.KEY`. Templates get them as
+    /// strings in `conf`, to pass them to the software.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conf: Option<Conf>,
-    /// The variable in which the scripts get the service's password. The server generates one unless the user gives it.
+    /// The name of the variable in which the scripts get the service's password. The server generates one unless the
+    /// user gives it. Needs format 4. Default: no password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
-    /// The conditions under which a service of this stack is unsafe.
+    /// The conditions under which `hearsay service status` calls a service unsafe. Needs format 4.
     #[serde(default, rename = "unsafe", skip_serializing_if = "Vec::is_empty")]
     pub hazards: Vec<Hazard>,
-    /// The roles, in starting order.
+    /// 1 to 16 roles, in the order in which they start. They stop in the reverse order.
     #[serde(rename = "role")]
     pub roles: Vec<Role>,
 }
@@ -95,7 +105,7 @@ pub struct Manifest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, !deny_unknown_fields))]
 #[serde(deny_unknown_fields)]
 pub struct Hazard {
-    /// The condition, as an expression of the template language.
+    /// The condition, as an expression of the template language, such as `settings.port < 1024`.
     pub when: String,
     /// A template of one line, which names the danger and the remedy.
     pub text: String,
@@ -119,8 +129,8 @@ pub enum WhenEmpty {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, !deny_unknown_fields))]
 #[serde(deny_unknown_fields)]
 pub struct Conf {
-    /// The names that users cannot set, because the stack sets them itself. Letter case is ignored, and `*` stands for
-    /// any characters.
+    /// The keys that users cannot set, because the stack sets them itself, without `conf.`. Letter case is ignored, and
+    /// `*` stands for any characters. Default: none.
     #[serde(default)]
     pub(crate) reserved: Vec<String>,
 }
@@ -131,47 +141,62 @@ pub struct Conf {
 #[cfg_attr(feature = "schema", schemars(inline, transform = omit_none, !deny_unknown_fields))]
 #[serde(deny_unknown_fields)]
 pub struct Role {
-    /// Name of the role and of its folder.
+    /// Name of the role and of its folder: up to 64 letters, digits and `_`, with a letter first. It cannot be
+    /// `templates`, nor `scripts` from format 3, nor `client` from format 4.
     pub name: String,
-    /// The smallest number of hosts in this role.
+    /// The smallest number of hosts in this role. Default: 1.
     #[serde(default = "one")]
     pub min: usize,
-    /// The largest number of hosts in this role, if there is a limit.
+    /// The largest number of hosts in this role, which is at least 1 and at least `min`. With `--on`, such a role takes
+    /// the first hosts by name. Default: no limit.
     #[serde(default)]
     pub max: Option<usize>,
-    /// True if a running service can get more hosts in this role.
+    /// True if a running service can get more hosts in this role. Default: false.
     #[serde(default)]
     pub grow: bool,
-    /// The user that runs all scripts except `install.sh`.
+    /// The user that runs all scripts except `install.sh`, which has to create it. It does not apply in a demo, or if
+    /// the agent is not root. Default: the agent's user.
     #[serde(default)]
     pub user: Option<String>,
-    /// True if members can leave this role.
+    /// True if members can leave this role. Needs format 2. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shrink: bool,
-    /// True if the role gets only the hosts that a request names for it, and none of those for all roles (`--on`).
+    /// True if only `--role` gives the role hosts, and `--on` does not. If a `rescue_by` names the role, it still gets
+    /// the first host that lacks the rescued role. Needs `min = 0` and format 3. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
-    /// The other role whose `leave.sh` takes members of this role out of the service.
+    /// The other role whose `leave.sh` takes members of this role out of the service. Needs format 3. Default: this
+    /// role's own `leave.sh`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leave_by: Option<String>,
-    /// The role whose members can be promoted to this one.
+    /// The other role whose members can be promoted to this one. Both need the same `user`, `user_in_demo` and
+    /// `stop_signal`. Needs `max = 1`, `promote.sh` and format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
-    /// The effect of an empty member on the others.
+    /// What a member with empty storage does to the others, which decides how lost storage is repaired. With `copies`
+    /// it copies their data. With `votes` it does so too, unless the empty members of its role are a majority. With
+    /// `leads` the others follow it, and drop their data. Needs format 4.
+    ///
+    /// Default: `leads` for a role with a `successor` and for a first role with `max = 1`, `votes` for any other first
+    /// role, and `copies` for later roles.
     // `Manifest::when_empty` has the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when_empty: Option<WhenEmpty>,
-    /// The other role whose `rescue.sh` provides the data if this role's storage is lost.
+    /// For a role that `leads`: the other role, with `max = 1`, whose `rescue.sh` provides the data if this role's
+    /// storage is lost. Needs format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescue_by: Option<String>,
-    /// Time limit for `check.sh`.
+    /// Time limit for `check.sh`, from `1s` to `5m`. Default: `10s`.
     #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>"))]
     pub check_timeout: Option<Duration>,
-    /// The signal that stops a member, which only its main process gets. Without one, all its processes get SIGTERM.
+    /// The signal that stops a member. Only the process of `run.sh` gets it, so start the software with `exec`. Under
+    /// systemd, children that outlive it are killed at once. Needs format 3. Default: all of the member's processes get
+    /// SIGTERM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<StopSignal>,
-    /// True if `user` also applies in a demo that root has started.
+    /// True if `user` also applies in a demo that root has started, for software that refuses to run as root. The user
+    /// must exist, and be able to enter the demo's folder. Needs format 3. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub user_in_demo: bool,
     /// The role's optional scripts, including the shared ones. The server fills this in.

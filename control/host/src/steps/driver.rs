@@ -2,6 +2,11 @@
 //!
 //! The new module is first loaded from the agent's data folder. It is copied to `/lib/modules` only after the soak. A
 //! machine that crashes before then boots with the old module.
+//!
+//! The file is an uncompressed `.ko`. Preparing fails if it was built for another kernel and has no symbol versions
+//! that fit, if the module is built in, if the loaded module is not the one that `modprobe` finds, or if it is in use
+//! and the update names no units. The server must be reachable until the end of the soak, so that a host whose network
+//! driver fails restores the old one by itself. No initramfs is rebuilt, and other kernels do not get the module.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};

@@ -1,5 +1,7 @@
 //! Finds stale processes, which still run a program or library that a package has replaced on the disk, and decides
 //! whether the host needs a reboot. Package updates, patches and the search for pending upgrades report the result.
+//!
+//! Java processes with a deleted jar file count too. Replaced scripts and data files are not detected.
 
 use std::collections::BTreeSet;
 use std::fs;

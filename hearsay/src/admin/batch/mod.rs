@@ -33,6 +33,9 @@ pub(crate) enum BatchCommand {
         limit: usize,
     },
     /// Print the output in the order of the items. Exits with 1 unless it is that of a successful batch.
+    ///
+    /// It prints the last attempt of each item, also of failed ones. Without --follow, it stops before the first item
+    /// that has not ended. Exits with 4 if a part of the output is lost.
     Output {
         /// Number of the batch.
         id: BatchId,
@@ -46,6 +49,8 @@ pub(crate) enum BatchCommand {
         id: BatchId,
     },
     /// Run the items again that did not succeed, and wait for them. The batch keeps its number.
+    ///
+    /// It also keeps its hosts. The count for --max-failures begins at 0 again.
     Retry {
         /// Number of the batch.
         id: BatchId,
@@ -54,6 +59,8 @@ pub(crate) enum BatchCommand {
         detach: bool,
     },
     /// Delete an ended batch with its output.
+    ///
+    /// This needs the role admin. The batch's --key can then be used again.
     Rm {
         /// Number of the batch.
         id: BatchId,

@@ -42,10 +42,12 @@ pub(crate) struct BatchRunArguments {
     #[arg(long, group = "items", value_name = "NUMBER")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(ITEMS_MAX)))]
     count: Option<u32>,
-    /// The items are the lines of this file, except blank ones. - is standard input.
+    /// The items are the lines of this file, or of standard input for `-`. Blank lines are dropped, and spaces around
+    /// an item are kept. Up to 256 MiB, and 4,096 bytes for each item.
     #[arg(long, group = "items", value_name = "FILE")]
     each: Option<PathBuf>,
-    /// Further attempts for an item that failed or was lost, on other hosts if possible.
+    /// Further attempts for an item that failed or was lost, on other hosts if possible. A lost attempt may still be
+    /// running.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     retries: u32,
     /// Time that one attempt may take. Default: 1h.
@@ -55,17 +57,19 @@ pub(crate) struct BatchRunArguments {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     max_failures: Option<u32>,
     /// Also replace GNU parallel's {.} (without extension), {/} (name), {//} (folder), {/.}, {#} (number from 1) and
-    /// {%} (slot).
+    /// {%} (slot). {1} means the item too. Other columns and Perl code are refused.
     #[arg(long)]
     expand: bool,
     /// Text that stands for the item in place of {}, which then stays as it is. Without --expand, so do {.} and
     /// its relatives, which are otherwise refused: -I '{}'.
     #[arg(long, short = 'I', value_name = "TEXT")]
     placeholder: Option<String>,
-    /// Keep standard error out of the output. For an item that fails, its last lines are shown on standard error.
+    /// Keep standard error out of the output. For an item that fails, its last lines are shown on standard error, and
+    /// its log has the last 8 KiB. An item fails if a secret was masked in its output. Hosts by SSH cannot take part.
     #[arg(long)]
     stdout_only: bool,
-    /// Only print the command of each item, and the hosts.
+    /// Only print the command of each item, quoted for a shell, and the hosts. With --json, each line has the keys
+    /// number, item and command.
     #[arg(long)]
     dry_run: bool,
     /// Key of the request. The same key means the same batch, so a repeated command starts nothing twice.

@@ -32,7 +32,8 @@ pub(crate) struct PatchApplyArguments {
     /// Upgrade only packages that have a security update.
     #[arg(long)]
     security: bool,
-    /// A name or pattern of packages that must not change. May be repeated.
+    /// A name or pattern of packages that must not change. The patch fails if a chosen package needs one of them to
+    /// change. May be repeated.
     #[arg(long, value_name = "PACKAGE", value_delimiter = ',')]
     exclude: Vec<String>,
     /// The file of an installed package, if the hosts cannot get it any more. May be repeated.
@@ -41,7 +42,7 @@ pub(crate) struct PatchApplyArguments {
     /// Rebuild the file of an installed Debian package from the host, if the hosts cannot get it any more.
     #[arg(long)]
     repack: bool,
-    /// Install the versions that this successful patch has installed, instead of the newest.
+    /// Install the versions that this successful or incomplete patch has installed, instead of the newest.
     #[arg(long, value_name = "PATCH", conflicts_with = "like_hosts")]
     like_patch: Option<JobId>,
     /// Install the versions that patches have installed on these hosts, instead of the newest.
@@ -70,7 +71,8 @@ pub(crate) struct PatchApplyArguments {
     /// A shell command that succeeds on a healthy host.
     #[arg(long, value_name = "COMMAND", help_heading = "Health")]
     check: Option<String>,
-    /// Time within which the host must be healthy after the installation. Default: 1m.
+    /// Time within which the host must be healthy after the installation, and for which it waits until its services can
+    /// spare it. Default: 1m.
     #[arg(long, value_parser = duration::parse, value_name = "TIME", help_heading = "Health")]
     ready: Option<Duration>,
     /// Time for which it must then be healthy every second. Default: 10s.

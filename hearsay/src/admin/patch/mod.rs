@@ -27,8 +27,22 @@ Examples:
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum PatchCommand {
     /// List the updates that hosts have pending. Exits with 1 if a host could not tell.
+    ///
+    /// The note `security` means that a suite whose name ends in -security has a newer version, or with dnf that a
+    /// security advisory applies. `kept back` means that the package is held, needs a held package, or would remove
+    /// one. `phased` means that the distribution has not yet released the upgrade to this host. `no old file` means
+    /// that the host cannot get the file of the installed version, which a rollback needs.
+    ///
+    /// Only apt reports `kept back` and `phased`. dnf does not list the packages that it excludes, and yum cannot tell
+    /// whether an old file is missing.
     Ls(pending::PatchListArguments),
     /// Upgrade installed packages, and roll all hosts back if one fails.
+    ///
+    /// A patch adds the packages that its upgrades need, and never removes or downgrades one. It changes at most 1,500
+    /// packages on a host. A phased upgrade is installed only if you name it, or if it is a security update.
+    ///
+    /// Exits with 0 if the patch is SUCCESSFUL, with 4 if it has left out chosen upgrades, and otherwise with 1. Ctrl-C
+    /// cancels the patch, and waits for the rollback. A second Ctrl-C only ends the waiting.
     Apply(Box<apply::PatchApplyArguments>),
     /// List the patches, the newest first.
     History {
@@ -50,6 +64,10 @@ pub(crate) enum PatchCommand {
         id: JobId,
     },
     /// Bring back the packages before the latest patch, and wait for it.
+    ///
+    /// A package stays as it is if somebody has since held it, changed its version, or installed something that needs
+    /// it. The command then exits with 4, and can be repeated until the next patch. A rollback never reboots, and does
+    /// not remove a kernel that is running. It is refused while an update of a package runs on the host.
     Rollback {
         /// Number of the patch.
         id: JobId,

@@ -100,6 +100,9 @@ pub(crate) struct ServiceSetArguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
     /// Install and start a service. After a failure, the same command continues.
+    ///
+    /// The software is installed on all hosts first. Then the members start role by role, and must stay healthy.
+    /// Nothing is undone after a failure.
     Add(ServiceAddArguments),
     /// List the services.
     Ls {
@@ -108,6 +111,13 @@ pub(crate) enum ServiceCommand {
         cluster: Option<String>,
     },
     /// Print the members of a service. Exits with 1 unless each is healthy, or stopped as wanted.
+    ///
+    /// A member is `unhealthy` if it has exited, has lost its storage, or has failed two checks in a row. It is
+    /// `unknown` while its host is not connected, and for up to twelve checks after its start. It is `inconsistent` if
+    /// init.sh did not finish, or if the host's record is unreadable.
+    ///
+    /// A line `unsafe:` names settings that may lose or expose data, and does not change the exit code. A service is
+    /// stale, and needs a restart, if a service that it uses has changed, or if a member runs with outdated files.
     Status(ServiceSelector),
     /// Print the settings.
     Settings {
@@ -117,6 +127,13 @@ pub(crate) enum ServiceCommand {
         version: Option<u32>,
     },
     /// Change settings, one member at a time, and roll back if one fails.
+    ///
+    /// Only members whose files or secrets differ are restarted, and a stopped service stays stopped. With another
+    /// version of the stack, settings that you never set take that version's defaults.
+    ///
+    /// Ctrl-C cancels the change, which is then rolled back. The command does not wait for a rollback that needs an
+    /// absent host, or a member that the service cannot spare. The server continues it later, unless `rm`, a `stop` of
+    /// all members or an operation with --force abandons it.
     Set(ServiceSetArguments),
     /// Bring back the content of an earlier settings version, as `set` would.
     Revert {
@@ -144,6 +161,10 @@ pub(crate) enum ServiceCommand {
         old_data: OldDataFlag,
     },
     /// Stop all members, or keep some down.
+    ///
+    /// Nothing starts a member that is kept down, or changes its data: no operation, no rollback and no reboot. It is
+    /// left out of the metrics. Other operations do not need its host, except for `rm`. `shrink`, `replace` and
+    /// `promote` still apply to it.
     Stop {
         #[command(flatten)]
         plain: OperationArguments,
@@ -152,6 +173,9 @@ pub(crate) enum ServiceCommand {
         on: Option<String>,
     },
     /// Add members.
+    ///
+    /// Nothing is undone after a failure, so repeat the command. A new member that has failed is shown as joining, and
+    /// `shrink` takes it out again.
     Grow {
         #[command(flatten)]
         plain: OperationArguments,
@@ -162,6 +186,9 @@ pub(crate) enum ServiceCommand {
         old_data: OldDataFlag,
     },
     /// Take members out, also those of a failed `grow` or of a lost host. Their data is set aside on their hosts.
+    ///
+    /// A healthy member leaves only when the service can spare it. The member of an absent host is stopped when that
+    /// host connects again. If the host was removed, stop the member yourself.
     Shrink {
         #[command(flatten)]
         plain: OperationArguments,
@@ -173,6 +200,9 @@ pub(crate) enum ServiceCommand {
         role: Vec<String>,
     },
     /// Move the members of one host to another. They get their data from the other members.
+    ///
+    /// The new host joins first. The old one leaves first if its member is not healthy and its role has a leave.sh,
+    /// because a dead member burdens a quorum.
     Replace {
         #[command(flatten)]
         plain: OperationArguments,
@@ -184,6 +214,10 @@ pub(crate) enum ServiceCommand {
         old_data: OldDataFlag,
     },
     /// Make a replica the primary, planned or after the primary's death. The former one becomes a replica.
+    ///
+    /// A promotion that may lose writes needs --accept-loss. It needs --force if another replica has more data, if too
+    /// few replicas respond, or if the primary may still be serving but does not hand over. Repeat a promotion that was
+    /// interrupted or has ended as INCONSISTENT.
     Promote {
         #[command(flatten)]
         plain: OperationArguments,
@@ -193,14 +227,21 @@ pub(crate) enum ServiceCommand {
     /// Print the settings with which clients reach a service.
     Client(client::ServiceClientArguments),
     /// Print the password that was generated for a service.
+    ///
+    /// This needs the role operator. The password is the named secret CLUSTER.SERVICE.password, which stays after `rm`.
     Password(ServiceSelector),
     /// Print the last output of the members.
+    ///
+    /// This runs as a job, and needs the role operator.
     Logs(logs::ServiceLogsArguments),
     /// List the operations and settings versions, the newest first.
     History(ServiceSelector),
     /// Wait for the latest operation, and exit with 1 unless it succeeds.
     Follow(ServiceSelector),
     /// Stop and remove a service. Its storage stays on the hosts.
+    ///
+    /// So do the installed packages, but the settings versions are deleted. A later `add` under this name needs
+    /// --old-data.
     Rm(OperationArguments),
 }
 

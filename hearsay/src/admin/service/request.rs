@@ -51,7 +51,7 @@ pub(super) struct OperationFlags {
     /// Time for which a started member must stay healthy before the operation goes on. Default: 10s.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     soak: Option<Duration>,
-    /// Time limit for install.sh and for init.sh. Default: 10m.
+    /// Time limit for install.sh, init.sh and each script that changes the membership. Default: 10m.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     timeout: Option<Duration>,
     /// Ignore safe.sh, unhealthy dependencies and a waiting rollback. `start` also lets members whose storage is lost
@@ -61,7 +61,7 @@ pub(super) struct OperationFlags {
     /// Accept the loss of data that a refusal has named. It overrides no other guard.
     #[arg(long)]
     accept_loss: bool,
-    /// Leave out the hosts that are not connected.
+    /// Leave out the hosts that are not connected. Removed hosts are always left out.
     #[arg(long)]
     skip_absent: bool,
     /// Print how the members' files would change, and start nothing.

@@ -48,6 +48,19 @@ enum UpdateCommand {
         limit: usize,
     },
     /// Bring new or lagging hosts to the latest successful release among the hosts. It never downgrades.
+    ///
+    /// A sync is a new update with the files, checks and times of the original, all of whose hosts you must be able to
+    /// see. If a patch has upgraded the package since, the hosts get the patched version. A sync only compares
+    /// versions, so it repairs no unhealthy host.
+    ///
+    /// Versions are ordered as Debian orders them, except that 2.0-rc1 comes before 2.0 for archives, containers and
+    /// drivers. A name or a commit hash never counts as newer.
+    ///
+    /// A version that was rolled back on one of the hosts is not spread, until an update or a patch installs it again.
+    /// Rolling back the original update does not reach the hosts of a sync, so roll back the sync too.
+    ///
+    /// A new host cannot get a container whose options only the other hosts know. Install it there once, with all
+    /// options.
     Sync(sync::UpdateSyncArguments),
     /// Print an update with its hosts.
     Show {
@@ -58,11 +71,20 @@ enum UpdateCommand {
         follow: bool,
     },
     /// Stop a running update, and wait until it is rolled back. Running installations are not interrupted.
+    ///
+    /// Exits with 0 if no host still has to restore or is inconsistent.
     Cancel {
         /// Number of the update.
         id: JobId,
     },
     /// Bring back the versions before a component's latest update, and wait for it.
+    ///
+    /// A host can go back only one step. So this is refused once a later update has successfully changed one of the
+    /// same hosts. Repeat it to retry hosts that are inconsistent or not fully restored.
+    ///
+    /// Exits with 0 if no host still has to restore or is inconsistent, and with 4 if packages or files below /etc have
+    /// stayed as they were. The command does not wait for a host that has been absent for 15 s, or has postponed its
+    /// restore three times. The server restores that host later.
     Rollback {
         /// Number of the update.
         id: JobId,

@@ -23,10 +23,12 @@ pub(in crate::admin) struct RolloutFlags {
     /// Hosts, as for `hearsay exec`: all, web-*, label=value, @FILE, !NAME.
     #[arg(long, required = true, value_name = "HOSTS")]
     on: Option<String>,
-    /// Number of hosts, the first in order, that must succeed before any other is changed. Default: 1.
+    /// Number of hosts that must succeed before any other is changed. They are the first by name, but the leader of a
+    /// service comes last. Default: 1.
     #[arg(long, value_name = "NUMBER")]
     pub(super) canary: Option<u32>,
-    /// Number of hosts that change at once, or a percentage such as 25%. 0: all. Default: a tenth, rounded up.
+    /// Number of hosts that change at once, also in a rollback, or a percentage such as 25%. 0: all. Default: a tenth,
+    /// rounded up.
     #[arg(long, value_name = "NUMBER")]
     pub(super) parallel: Option<Parallel>,
     /// Leave out hosts that are not connected. Otherwise they prevent the start.
@@ -49,13 +51,14 @@ pub(in crate::admin) struct RolloutFlags {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Rollout")]
 pub(in crate::admin) struct RolloutLimits {
-    /// Time for each of preparing, installing and restoring on a host. Default: 10m, and 30m for a patch.
+    /// Time for each of preparing, installing and restoring on a host, beside --ready and --soak. Default: 10m, and 30m
+    /// for a patch.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     pub(in crate::admin) timeout: Option<Duration>,
     /// After a failure leave every host as it is. No later rollback is possible either.
     #[arg(long)]
     pub(in crate::admin) no_rollback: bool,
-    /// Install although a host is inconsistent, or has this version already.
+    /// Install although a host is inconsistent, or has this version already. It does not imply --ignore-services.
     #[arg(long)]
     pub(in crate::admin) force: bool,
 }

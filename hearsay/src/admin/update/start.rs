@@ -58,7 +58,8 @@ struct KindFlags {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Options of kinds")]
 struct KindOptions {
-    /// A .deb, .rpm or saved image, in place of the repository or registry.
+    /// A .deb, .rpm or saved image, in place of the repository or registry. A package's dependencies still come from
+    /// repositories.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["archive", "driver"])]
     file: Option<PathBuf>,
     /// The file of an installed package that changes, if the hosts cannot get it any more. May be repeated.
@@ -73,10 +74,12 @@ struct KindOptions {
     /// Install an archive without hooks as DIR/releases/VERSION, and point the link DIR/current at it.
     #[arg(long, value_name = "DIR", requires = "archive")]
     into: Option<String>,
-    /// Keep a folder that contains all of the archive. Otherwise its content becomes the release.
+    /// Keep a folder that contains all of the archive. Otherwise its content becomes the release, unless it has a name
+    /// such as bin or usr.
     #[arg(long, requires = "into")]
     keep_top: bool,
-    /// A folder or file of the release that lasts across versions, as a link to DIR/shared/PATH. May be repeated.
+    /// A folder or file of the release that lasts across versions, as a link to DIR/shared/PATH. May be repeated, up to
+    /// 32 times. Later updates keep it, and only --no-inherit with --force drops it.
     #[arg(long, value_name = "PATH", requires = "into")]
     shared: Vec<String>,
     /// Start the new version without the files that programs have written into the old release. They are not deleted.
@@ -88,7 +91,7 @@ struct KindOptions {
     /// Give all files to the agent's user.
     #[arg(long, requires = "into")]
     no_keep_owners: bool,
-    /// Accept symbolic links that lead out of the archive.
+    /// Accept symbolic links that lead out of the archive, as a Python venv needs.
     #[arg(long, requires = "archive")]
     outside_links: bool,
     /// Keep each host's former services, check and shared paths, and the volumes, ports, variables, networks and other
@@ -98,16 +101,17 @@ struct KindOptions {
     /// Drop all of these that this command does not name.
     #[arg(long)]
     no_inherit: bool,
-    /// Use the image that each host has, instead of pulling it.
+    /// Use the image that each host has, instead of pulling it. Otherwise a failed pull fails the update, unless the
+    /// image is named by a digest that the host has.
     #[arg(long, requires = "container", conflicts_with = "file")]
     no_pull: bool,
-    /// Remove the component's old images that no rollback needs.
+    /// Remove the component's old images that no container uses. Those of its last three versions stay.
     #[arg(long, requires = "container")]
     prune: bool,
     /// The container's image.
     #[arg(long)]
     image: Option<String>,
-    /// The kernel module of a driver or a DKMS package. Default for a driver: NAME.
+    /// The kernel module of a driver or a DKMS package, which is reloaded. Default for a driver: NAME.
     #[arg(long, value_name = "NAME")]
     module: Option<String>,
     /// Options of `docker run`. After a second `--` the container's command follows.
@@ -121,10 +125,11 @@ struct HealthFlags {
     /// A systemd unit that is stopped for the installation, and must be active after it. May be repeated.
     #[arg(long = "service", alias = "services", value_name = "UNIT", value_delimiter = ',')]
     services: Vec<String>,
-    /// A shell command that succeeds on a healthy host.
+    /// A shell command that succeeds within 10 s on a healthy host. Viewers of the hosts can read it.
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
-    /// Time within which the health check must pass after the installation. Default: 1m.
+    /// Time within which the health check must pass after the installation, and for which a host waits until its
+    /// services can spare it. Default: 1m.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     ready: Option<Duration>,
     /// Time for which it must then pass every second. Default: 10s.

@@ -1,5 +1,9 @@
 //! Keeps the shared paths of an archive that is installed with `--into DIR`. Each is a folder or file below
 //! `DIR/shared` that lasts across versions, and each release has a link to it at the same relative path.
+//!
+//! A path that is not shared yet is moved there from the present release, or else from the new archive, or else becomes
+//! an empty folder. From then on, what an archive has at that path is ignored. If an update names a folder around a
+//! shared path, the rest of that folder is moved too.
 
 use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::path::{Path, PathBuf};

@@ -3,6 +3,11 @@
 //!
 //! Docker has already parsed the options of both containers, so the comparison works on the JSON that `docker inspect`
 //! prints. "The options" are the options of `docker run` that the update gives for the new container.
+//!
+//! Options override inherited settings separately for each variable, label, mount point and container port, and for
+//! each entry of a list such as `--cap-add`. Any other option replaces the whole setting. A network that is named again
+//! keeps its aliases, its fixed address and its gateway priority. What the old container had only from its image comes
+//! from the new image, and a fixed MAC address is not kept. The server learns only the names of what is inherited.
 
 use std::fmt;
 

@@ -3,6 +3,9 @@
 //!
 //! Docker ties a sidecar to the id of that container. So the update replaces the sidecar too, by a copy with the same
 //! image and volumes.
+//!
+//! The original is kept as `NAME-beside-TICKET` for a restore. Files outside its volumes are not copied. A stopped
+//! sidecar is only named, and one with `--rm` makes preparing fail.
 
 use anyhow::{Context, Result, bail};
 use hearsay_control::model::step::Ticket;

@@ -7,6 +7,10 @@
 //! ```text
 //!  tasks, logs, client ─▶ partition (batches, codecs), producer ─▶ connection ─▶ wire (sasl) ─▶ a broker
 //! ```
+//!
+//! The client speaks the protocol of Kafka 2.0 to 4. A batch that cannot be decoded, or that has a message format from
+//! before Kafka 0.11, is refused as a whole. The broker tansu 0.6 cannot commit a transaction, and cannot serve a
+//! partition after it has accepted a batch with snappy.
 
 mod batches;
 mod client;

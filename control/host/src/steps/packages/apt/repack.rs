@@ -2,6 +2,9 @@
 //!
 //! The result has the package's files as they are on the host, its maintainer scripts and its triggers. It is written
 //! directly in the format of deb(5), so the host needs no further tool, and no room for a second copy of the files.
+//!
+//! So a rollback brings back a program that somebody had modified, and lacks a file that was deleted. An edited
+//! configuration file still counts as edited afterwards, so later upgrades do not overwrite it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};

@@ -1,5 +1,8 @@
 //! Implements the package manager's interface for RPM packages, for updates and patches. dnf runs the transactions, or
 //! yum where dnf is absent. rpm changes packages directly only to repair what an interrupted run has left.
+//!
+//! Only dnf 4 has been run. The support for yum and dnf 5 follows their source and manuals. With dnf 5, a restore that
+//! also removes packages takes two transactions, and the key of a signed repository must already be imported.
 
 mod download;
 mod output;
