@@ -3,7 +3,7 @@
 # Usage: examples.py PROGRAMS [--show] [PAGE...]
 # programs: tests
 # needs: namespaces apt:curl apt:jq
-# reads: README.md docs/*.md docs/control/*.md docs/home/*.md docs/lab/*.md docs/library/*.md
+# reads: README.md docs/*.md docs/*/*.md
 # reads: package:hearsay-cli package:hearsay-home package:hearsay-lab package:gossip-sim package:master
 # reads: examples experiments packaging
 # minutes: 15

@@ -32,6 +32,6 @@ example() {
 
 for host in from-git from-deb; do
     ssh "$host" useradd --create-home user
-    example "$host" 'Library and agent' 3 'event  deploy v2'
+    example "$host" 'Library and agent' 1 'event  deploy v2'
     example "$host" 'Control plane' 3 "^h[123]  $(uname -r)"
 done

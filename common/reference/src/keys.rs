@@ -138,7 +138,7 @@ pub(crate) fn form(schema: &Value) -> String {
         return "anything".to_owned();
     }
     let or_null = if schema["nullable"] == true && forms != ["`null`"] {
-        " or null"
+        ", or null"
     } else {
         ""
     };

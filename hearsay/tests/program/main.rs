@@ -33,7 +33,6 @@ mod owners;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod packages;
 mod page;
-mod readme;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod released;
 #[cfg(all(feature = "server", feature = "tasks"))]
