@@ -1,5 +1,5 @@
 # Three agents as a StatefulSet. Replace IMAGE by that of packaging/image.sh.
-# docs/networks.md has the commands, also for the Secret with the cluster's key.
+# docs/library/containers.md has the commands, also for the Secret with the cluster's key.
 apiVersion: v1
 kind: Service
 metadata:

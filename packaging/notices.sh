@@ -5,6 +5,10 @@
 #
 # PROGRAM is a build of the cargo package PACKAGE, for this machine and with its default features. The script compiles
 # and downloads nothing. What it cannot find, for example without cargo, it names in a warning and under "INCOMPLETE".
+#
+# The notices come from the linked crates with their C code and JavaScript, from Rust's standard library, and from the
+# Debian packages of the system files. So it needs the crates from `cargo fetch`, a toolchain from rustup, and dpkg. For
+# a crate without a licence file, it gives the declared licence and the authors.
 set -euo pipefail
 export LC_ALL=C
 if [ $# -lt 2 ] || [ ! -f "$2" ]; then

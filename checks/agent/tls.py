@@ -17,8 +17,8 @@ from pathlib import Path
 
 from lib.harness import Process, Scene, equal, expect, main, run, until
 
-MANUAL = Path(__file__).resolve().parents[2] / "docs/tls.md"
-MAKE_AUTHORITY, MAKE_CERTIFICATE = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+MANUAL = Path(__file__).resolve().parents[2] / "docs/library/tls.md"
+MAKE_AUTHORITY, MAKE_CERTIFICATE, *_ = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
 
 PORT = 7400
 

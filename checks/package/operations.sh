@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The commands of docs/operations.md as they stand, on three hosts with systemd, and the image.
+# The book's commands for agents and their keys as they stand, on three hosts with systemd, and the image.
 # programs: hearsay
 # needs: docker
 # minutes: 4
@@ -19,7 +19,7 @@ for h in h1 h2 h3; do ssh $h "printf '127.0.0.1 localhost\n127.0.1.1 $h\n' >/etc
 # ---- the document ----
 
 run() {
-    section "$repository/docs/operations.md" "$1"
+    section "$repository/$1" "$2"
     . ./section.sh
 }
 hearsay() { "$program" "$@"; }
@@ -32,16 +32,16 @@ nobody_died() {
     done
 }
 
-run Install
-run Join
+run docs/library/agents.md Install
+run docs/library/agents.md Join
 ssh h1 hearsay members | grep -c alive | grep -qx 3
 hearsay keygen 2 >>keys
-run 'Replace the key'
+run docs/library/keys.md 'Replace the key'
 { tail -n 1 keys; head -n -1 keys; } >sorted
 mv sorted keys
-run 'Replace the key'
+run docs/library/keys.md 'Replace the key'
 sed -i '$d' keys
-run 'Replace the key'
+run docs/library/keys.md 'Replace the key'
 [ "$(wc -l <keys)" = 1 ]
 
 printf '\n--- Change a setting\n'
@@ -58,7 +58,7 @@ dpkg-deb --raw-extract hearsay_*.deb next
 sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
 rm hearsay_*.deb
 dpkg-deb --build next . >/dev/null
-run Upgrade
+run docs/library/agents.md Upgrade
 ssh h3 dpkg -s hearsay | grep -q '^Version: .*+next'
 nobody_died
 
@@ -77,7 +77,7 @@ for h in h1 h2; do
     [ "$(wc -l <dead)" = 1 ] || fail "$h did not print member.dead once"
 done
 
-# The steps of docs/from-serf.md. The folder of the key file is root's, so the agent can only write the file itself.
+# The steps of docs/library/serf.md. The folder of the key file is root's, so the agent can only write the file itself.
 printf "\n--- Serf's configuration\n"
 unpack serf serf
 old=$(serf/usr/bin/serf keygen) new=$(serf/usr/bin/serf keygen)

@@ -2,6 +2,10 @@
 //!
 //! If the settings name no address, the address is derived from this machine's routes and interfaces, preferably from
 //! the route to the seeds.
+//!
+//! A derived address is on loopback only if all seeds are, or if the machine has no other. Bridges for containers come
+//! last among the interfaces. If the advertised address is one of the machine's own, an agent that listens at all
+//! addresses sends from it, and an agent without `bind` listens there.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;

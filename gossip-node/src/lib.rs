@@ -139,3 +139,28 @@ pub use state::{StateChange, StateEntry, StateLag, StateList, StateWatch};
 #[doc(hidden)]
 pub use timer::{Time, Timer};
 pub use transport::Transport;
+
+/// Tests the programs in the book.
+#[cfg(doctest)]
+mod book {
+    #[doc = include_str!("../../docs/library/tutorial.md")]
+    mod tutorial {}
+
+    #[doc = include_str!("../../docs/library/events.md")]
+    mod events {}
+
+    #[doc = include_str!("../../docs/library/requests.md")]
+    mod requests {}
+
+    #[doc = include_str!("../../docs/library/state.md")]
+    mod state {}
+
+    #[doc = include_str!("../../docs/library/owners.md")]
+    mod owners {}
+
+    #[doc = include_str!("../../docs/library/testing.md")]
+    mod testing {}
+
+    #[doc = include_str!("../../docs/library/keys.md")]
+    mod keys {}
+}

@@ -2,6 +2,15 @@
 //!
 //! The [`SeedBook`] decides which seeds to resolve and to call. This file has the agent's methods for joining, and the
 //! background task that carries out the book's decisions.
+//!
+//! Names are resolved again after pauses that double from 1 s to 30 s. That goes on while the agent has members, so
+//! that groups which formed while DNS was incomplete merge. At most 64 addresses are called, and `seeds_dropped` counts
+//! the rest. While no live member is at an address, the agent calls
+//!
+//! - a configured seed for as long as it is listed and resolves to that address;
+//! - a seed that was added at run time likewise, but only until the member there leaves;
+//! - a member that has left or was removed not at all, unless both left together and have restarted;
+//! - a dead member, or one from the snapshot whose fate nobody knows, without a limit, as it may be behind a partition.
 
 mod book;
 mod found;

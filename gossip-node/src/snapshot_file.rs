@@ -1,4 +1,6 @@
 //! Reads and writes the snapshot file, from which a restarted agent restores what it knew about the cluster.
+//!
+//! A snapshot that cannot be read is renamed to `snapshot.unreadable-N`, and the agent joins through its seeds.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};

@@ -68,8 +68,12 @@ impl LongTags {
 impl Agent {
     /// Replaces the tags of this agent. An agent that is [draining](Self::drain) stays so.
     ///
+    /// If the name and the tags together exceed 256 bytes, the other members fetch the tags from this agent. Until
+    /// then, they see only the shortest ones.
+    ///
     /// # Errors
-    /// Fails if the tags take more than 512 bytes, counting two extra bytes for each tag.
+    /// Fails if the tags take more than 512 bytes, counting two extra bytes for each tag. The tag for draining
+    /// comes on top.
     pub async fn set_tags(&self, tags: Tags) -> Result<(), Error> {
         // With `true`, the tags are announced even if they are unchanged.
         self.update_tags(move |own| *own = keeping_drain(tags.clone(), own), true)

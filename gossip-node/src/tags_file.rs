@@ -45,6 +45,7 @@ pub(crate) async fn save(agent: &Agent, mut former: Tags, mut tags: Tags) -> Res
 }
 
 /// Keeps a copy of the file if it has tags that the agent has not loaded, so that a user's edit is not lost.
+/// The copy is named `FILE.replaced-N`.
 fn back_up_if_edited(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
     if is_missing(path) || read_tags(path).is_some_and(|tags| tags.is_empty() || loaded.contains(&&tags)) {
         return Ok(());

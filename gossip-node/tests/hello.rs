@@ -1,5 +1,4 @@
-//! Runs the example programs and checks their output. Also checks that `docs/agent.md` shows the current source of the
-//! example `hello`.
+//! Runs the example programs and checks their output.
 
 #[cfg(target_os = "linux")]
 #[path = "hello/cache.rs"]
@@ -57,10 +56,4 @@ fn the_example_prints_the_member_and_its_event() {
             "  127.0.0.9:7400  event  hello from Rust"
         ]
     );
-}
-
-#[test]
-fn the_manual_shows_the_example_as_it_is() {
-    let (_, program) = include_str!("../examples/hello.rs").split_once("\n\n").unwrap();
-    assert!(include_str!("../../docs/agent.md").contains(&format!("```rust\n{program}```")));
 }

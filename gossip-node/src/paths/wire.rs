@@ -1,4 +1,4 @@
-//! The wire format of the packets with which agents cross address translation. `docs/networks.md` shows the layout.
+//! The wire format of the packets with which agents cross address translation. `docs/dev/agent.md` shows the layout.
 
 use std::net::SocketAddr;
 

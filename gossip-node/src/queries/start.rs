@@ -70,6 +70,10 @@ enum QueryAttempt {
 impl Agent {
     /// Asks members, and returns their answers as they arrive. A query for up to 16 chosen members goes only to them.
     ///
+    /// An agent can have `queries_max` (64) queries open, of which requests that wait for their turn use at most 56. A
+    /// query takes one place for each kB of the names that it selects, until it has all its answers. An agent with
+    /// another name that has meanwhile taken a chosen member's address does not run the query.
+    ///
     /// # Errors
     /// If a member is unknown or not alive, the payload is too long, or too many queries are open. Also if a member
     /// shares its name with one that is not asked, and does not confirm that it accepts queries by address.

@@ -2,7 +2,18 @@
 //! that the program `serf` and Serf's clients in many languages work with an agent.
 //!
 //! Requests and answers are `MessagePack` over TCP. [`serve`] answers as Serf's agent does, except for the
-//! differences that `docs/from-serf.md` lists.
+//! differences that `docs/library/serf.md` lists, and these:
+//!
+//! - The asking agent evaluates a query's tag filters on its own list of members. A response goes through a third
+//!   member by itself when it has to, so the relay factor is ignored.
+//! - Regular expressions have no `\Q…\E`, and lack most `\p{…}` classes.
+//! - If `force-leave -prune` does not reach a member, the asked agent keeps the member that was to be pruned, so that
+//!   the command can be repeated there.
+//! - A key has 16, 24 or 32 bytes, and a keyring holds up to 16. Members must agree on each key's id. Hearsay's key
+//!   file states the id, whereas with Serf's format it is derived from the secret.
+//! - No key changes if a member does not respond, cannot save its keys, allows unencrypted datagrams, lacks the key
+//!   that is to be used, or still encrypts with the key that is to be removed.
+//! - The statistics list no handlers.
 //!
 //! Each connection is one task, which writes all answers and events itself. While a client does not read, its task
 //! waits. Meanwhile the agent's history moves on, and the client misses events. A slow client therefore delays nobody,

@@ -3,6 +3,9 @@
 //!
 //! This file and `watch` connect applications and the driver to the `replicator`, a state machine that makes all
 //! decisions.
+//!
+//! A reader never goes back to an older state, with three exceptions. It can briefly get one from a member that is
+//! behind if the reader has restarted, if it had forgotten the dead owner, or if nobody noticed the owner's restart.
 
 mod fetch;
 mod lag;
@@ -231,6 +234,9 @@ impl Agent {
     }
 
     /// Returns the live members whose newest known state has not arrived yet, the longest lag first.
+    ///
+    /// A lag begins when this agent hears of a change, so it is 0 while the agent is cut off. The agent logs a warning
+    /// when a lag reaches 30 s.
     ///
     /// # Errors
     /// [`Error::Ended`].

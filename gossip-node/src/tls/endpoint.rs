@@ -34,7 +34,7 @@ pub(crate) struct TlsEndpoint {
     is_stopping: watch::Sender<bool>,
 }
 
-/// The counts since the agent's start. `docs/tls.md` describes them.
+/// The counts since the agent's start. `docs/dev/agent.md` describes them.
 #[derive(Debug, Default)]
 pub(super) struct TlsCounters {
     pub(super) connections_opened: SharedCounter,

@@ -14,7 +14,11 @@
 //! that of [`Builder::tls_name`]. A certificate names no address, and must allow both `serverAuth` and `clientAuth`.
 //!
 //! The agent notices within a few seconds when the files change. If it cannot use the new ones, it logs a warning and
-//! keeps the old ones.
+//! keeps the old ones. [`Agent::reload`](crate::Agent::reload) uses new files at once, and can also change their paths
+//! and the name. Turning TLS on or off, and changing the limit on connections, needs a restart.
+//!
+//! A certificate without `extendedKeyUsage` allows both uses. A private key that every user can read is refused, unless
+//! it is on a read-only mount.
 //!
 //! Call [`Agent::leave`](crate::Agent::leave) before the program ends. Without a running runtime nothing can be sent
 //! over TLS, so the others would take the agent for dead.
@@ -27,7 +31,7 @@
 // - Both: `wire` has the frames, `stream` an established connection, and `endpoint` what the tasks share.
 // - Certificates: `credentials` reads them, `trust` judges them, and `renewal` replaces them.
 //
-// docs/decisions/0035-gossip-over-tls.md gives the reasons.
+// docs/dev/design/library.md gives the reasons.
 
 mod credentials;
 mod dial;

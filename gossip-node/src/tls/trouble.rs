@@ -233,7 +233,9 @@ impl CertificateProblem {
                 "have it and its intermediates signed by ECDSA on P-256 or P-384 with SHA-256 or SHA-384, by Ed25519, \
                  or by RSA with SHA-256 to SHA-512. RSA-PSS needs a salt as long as the hash (rsa_pss_saltlen:digest)"
             }
-            Self::Other(_) => "issue an X.509 version 3 certificate that is no authority itself, as in docs/tls.md",
+            Self::Other(_) => {
+                "issue an X.509 version 3 certificate that is no authority itself, as in docs/library/tls.md"
+            }
         }
     }
 }

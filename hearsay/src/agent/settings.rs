@@ -35,7 +35,9 @@ pub(super) const PROGRAM_KEYS: &[(&str, &str)] = &[
     (
         "join_command",
         "Shell command that prints more members to join through, separated by white space or commas. It runs at the \
-         start, and again from time to time, for at most 20 s.",
+         start, and again after pauses of up to 30 s while the agent is alone, or else up to 5 min. If it fails, \
+         takes more than 20 s or prints no list of seeds, the earlier seeds stay. The first 64 count. A change needs \
+         a restart.",
     ),
     (
         "serf_rpc",

@@ -8,7 +8,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct KeygenArguments {
-    /// Number of the key. Each key of a file has its own.
+    /// Number of the key, from 0 to 255. Each key of a file has its own.
     #[arg(default_value_t = 1)]
     id: u8,
 }

@@ -28,7 +28,8 @@ pub(crate) struct MembersArguments {
     /// Wait until the agent answers and this number of members are alive, at most 30 s.
     #[arg(long, value_name = "NUMBER")]
     wait: Option<usize>,
-    /// Ask each live member which release it runs, and add the column VERSION.
+    /// Ask each live member which release it runs, and add the column VERSION. It has - for a member that has not
+    /// responded within 10 s.
     #[arg(long)]
     versions: bool,
     #[command(flatten)]

@@ -40,7 +40,8 @@ pub(crate) struct OnArguments {
     #[arg(long, default_value = "1", value_name = "NUMBER")]
     parallel: NonZeroU8,
     /// The command. It reads the payload from standard input. For a query, anything that it prints to standard output
-    /// or standard error is the response.
+    /// or standard error is the response. If it selects a request by name, it responds even if it prints nothing, and
+    /// the agent's other handlers only observe the request.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

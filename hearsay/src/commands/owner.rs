@@ -12,7 +12,8 @@ use crate::output::{self, escape};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct OwnerArguments {
-    /// Any bytes, such as user:42. Without it, all members that can own keys are printed.
+    /// Any bytes, such as user:42. Without it, all members that can own keys are printed. The command fails if there
+    /// are none.
     key: Option<OsString>,
     /// Print this many owners. Each becomes the owner if those before it are gone. Default: 1.
     #[arg(long, short = 'n', value_name = "N", requires = "key", value_parser = clap::value_parser!(u32).range(1..))]
@@ -22,7 +23,7 @@ pub(crate) struct OwnerArguments {
     tag: Vec<(String, String)>,
     #[command(flatten)]
     literal: super::tags::LiteralFlag,
-    /// Print the names of the owners in one line, and another line whenever they change.
+    /// Print the names of the owners in one line, and another line whenever they change. It is empty if there is none.
     #[arg(long)]
     watch: bool,
     #[command(flatten)]

@@ -19,7 +19,8 @@ pub(crate) struct QueryArguments {
     /// Text for the applications. With - it is read from standard input.
     #[arg(default_value = "", hide_default_value = true)]
     payload: String,
-    /// Names or addresses of the members that shall answer, separated by commas. Default: all.
+    /// Names or addresses of the members that shall answer, separated by commas. An unknown name is an error. With
+    /// --tag, only those of them are asked that have the tags. Default: all.
     #[arg(long, value_delimiter = ',', value_name = "MEMBERS")]
     to: Vec<String>,
     /// Ask only members whose tag has exactly this value. If it is repeated, all must match.
@@ -30,7 +31,8 @@ pub(crate) struct QueryArguments {
     /// Longest time to wait for answers.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
     timeout: Duration,
-    /// Succeed although some of the members that --to or --tag select do not answer, or are not alive.
+    /// Succeed although some of the members that --to or --tag select do not answer, or are not alive. A query
+    /// without any answer still fails.
     #[arg(long)]
     partial: bool,
 }

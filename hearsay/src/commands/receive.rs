@@ -1,5 +1,5 @@
 //! Implements `hearsay receive`, which waits for one long message (sent with `hearsay send --long`) and writes it to
-//! standard output.
+//! standard output. The wait has no time limit, and with `--json` the output also names the sender.
 
 use percent_encoding::percent_decode_str;
 use serde_json::json;

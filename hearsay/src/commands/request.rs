@@ -19,7 +19,7 @@ pub(crate) struct RequestArguments {
     /// Text for the application. With - it is read from standard input.
     #[arg(default_value = "", hide_default_value = true)]
     payload: String,
-    /// Longest time to wait for the response, at most 55s.
+    /// Longest time to wait for the response, at most 55s. The handler may have run even if none comes.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
     timeout: Duration,
     /// Allow a payload of up to 1 MiB instead of about 1 kB.

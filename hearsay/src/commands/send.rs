@@ -14,6 +14,7 @@ pub(crate) struct SendArguments {
     /// Text for its application. With - it is read from standard input.
     payload: String,
     /// Send up to 16 MiB over TCP, and wait until a program there has taken them. That agent needs --long-messages.
+    /// The whole transfer may take 55 s.
     #[arg(long)]
     long: bool,
     /// Go through a third member if the direct link is blocked. This is the default without --long.

@@ -21,7 +21,7 @@ const SHOWN_CHARS_MAX: usize = 100;
 pub(crate) enum StateCommand {
     /// Set a key of this agent, until the agent ends.
     Set {
-        /// 1 to 255 bytes.
+        /// 1 to 255 bytes, without control characters.
         key: String,
         /// Its value. With - it is read from standard input.
         #[arg(allow_negative_numbers = true)]
@@ -29,7 +29,7 @@ pub(crate) enum StateCommand {
         #[command(flatten)]
         seen: super::seen::WaitFlag,
     },
-    /// Print the value of a key at each member that has it.
+    /// Print the value of a key at each member that has it. Fails if none has it.
     Get {
         /// The key.
         key: String,
@@ -39,14 +39,14 @@ pub(crate) enum StateCommand {
         #[command(flatten)]
         sync: super::sync::ReadFlags,
     },
-    /// Delete a key of this agent.
+    /// Delete a key of this agent. Fails if it has no such key.
     Rm {
         /// The key.
         key: String,
         #[command(flatten)]
         seen: super::seen::WaitFlag,
     },
-    /// List the keys of all live members.
+    /// List the keys of all live members. Long values are shortened, except with --json.
     Ls {
         /// List only keys that begin with this.
         #[arg(default_value = "", hide_default_value = true)]

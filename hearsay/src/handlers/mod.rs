@@ -2,6 +2,12 @@
 //! runs for selected entries of the agent's history: events, queries and changes of membership.
 //!
 //! Handlers run one at a time, unless the settings allow more.
+//!
+//! They get only the newest of the events with one name that ask for coalescing, after 1 s without another or after 3 s
+//! at the latest. `hearsay watch`, HTTP and the library always get every event.
+//!
+//! If a new member's long tags take more than a second to fetch, its `member-join` has only the role and the shortest
+//! tags, and a `member-update` follows. A member whose address is taken under another name is reaped at once.
 
 mod environment;
 mod filter;

@@ -1,5 +1,5 @@
 //! Reads the JSON files of Serf's configuration, which `hearsay agent --serf-config` names, and merges them by Serf's
-//! rules.
+//! rules: later strings replace earlier ones, lists are appended, tags are merged, and a `true` stays true.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

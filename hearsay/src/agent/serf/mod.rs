@@ -2,6 +2,11 @@
 //!
 //! The import only fills in what Hearsay's own file, variables and flags have not set. A key that has no effect gets a
 //! warning.
+//!
+//! Hearsay's tags and seeds are added to Serf's, but `tags_file` excludes all other tags, as in Serf. A reload reads
+//! the files again, including the key file. Unlike in Serf, it keeps the tags that were set at run time. Changes to
+//! addresses, paths, `encrypt_key` and `rpc_auth` need a restart. An agent that SIGTERM ends without a leave exits
+//! with 0, where Serf exits with 1.
 
 mod files;
 mod unused;
