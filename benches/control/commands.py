@@ -8,6 +8,9 @@ parts:
   growth    server CPU, and bytes that the command line receives, per task: 50 and 500 hosts, 5 and 50 stages
   load      `job ls` while twenty jobs on 100 hosts are followed
 
+Every run is verified. Ansible and ClusterShell use SSH connections that are already open. Each program runs twice in
+its turn, and docs/performance.md quotes the first of these times.
+
 `peers` needs root, and Debian's packages ansible-core, clustershell, openssh-server and python3-venv. The runner
 provides them, and passes its `hearsay`: .ci/long benches/control/commands -- [RUNS] [OPTION...]
 """

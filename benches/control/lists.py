@@ -1,5 +1,8 @@
 #!/usr/bin/env -S python3 -B
-"""Times the search for jobs and the pages of schedules, on a large server and on one with a tenth of its data."""
+"""Times the search for jobs and the pages of schedules, on a large server and on one with a tenth of its data.
+
+Both use SQLite, and answer each request in turn over one open connection.
+"""
 # programs: hearsay
 # minutes: 10
 

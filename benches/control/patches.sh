@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Times `hearsay patch apply` beside `apt-get upgrade`, on twin hosts with Debian's pending updates.
 # Both start at once, so that a busy disk or hypervisor slows them alike. All files come from a mirror on this machine.
+# A first run fills the mirror, and does not count. The patch has no soak time, and also downloads the old packages.
 # RUNS is 5 unless the variable is set.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static

@@ -1,6 +1,8 @@
 #!/usr/bin/env -S python3 -B
 """Measures a module with 200 rules and 50 guards or computed points, and a year's chart beside a day's.
 
+The load is that of beside_assistant.py. Computed points store readings too, and these count in the rates.
+
 The peer is release 0.1.4 (76bf4200) with the same rules, but with neither guards nor computed points.
 HEARSAY_RELEASED names that release's program, which is otherwise built from git. A missed goal is no error.
 """

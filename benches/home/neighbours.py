@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Measures what other homes cost a home at a provider: one that floods, and ten times as many."""
+"""Measures what other homes cost a home at a provider: one that floods, and ten times as many.
+
+The neighbour is a real module. Quiet periods and floods alternate, and there are no quotas.
+"""
 # programs: hearsay-home
 # needs: deb:initdb=postgresql pip:jsonschema,msgpack isolated
 # minutes: 12

@@ -1,5 +1,10 @@
 #!/usr/bin/env python3
-"""Measures one provider process with `hearsay-home load`. It prints figures, and fails after a loss or an error."""
+"""Measures one provider process with `hearsay-home load`. It prints figures, and fails after a loss or an error.
+
+Simulated homes of 100 points connect with TLS on loopback. They get commands, except while CPU time is measured. The
+peak memory includes the deletion of the homes, which rewrites the database in memory. For comparison, each store also
+gets prepared batches alone, over one connection.
+"""
 # programs: hearsay-home
 # needs: deb:initdb=postgresql deb:nats-server deb:influxd=influxdb isolated
 # minutes: 20

@@ -2,7 +2,10 @@
 //! Quote the ratios, not the times.
 //!
 //! foca gets a binary codec written for this purpose (6 bytes of address, 2 of incarnation, 1 of state), so that the
-//! protocols are compared and not the codecs.
+//! protocols are compared and not the codecs. That codec has no checksum, while gossip-core also checks a CRC.
+//!
+//! The sender of a `Ping` has no news, as in a quiet cluster. A datagram of updates has 126 of them, or 14 in the
+//! cluster of 16 members.
 
 mod codec;
 mod timers;

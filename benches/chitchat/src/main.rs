@@ -1,6 +1,9 @@
 //! Compares the replicated key-value state of gossip-node with that of the library chitchat. The two clusters run one
 //! after the other, over UDP on loopback.
 //!
+//! gossip-node has its defaults. chitchat has a round each second and compressed digests. Bytes are the whole UDP
+//! payload, including membership. The member that joins late is polled, so its time is coarse.
+//!
 //! Usage: `beside-chitchat [MEMBERS]`. The program fails unless gossip-node's median time to spread a change and its
 //! idle traffic are both at most a tenth of chitchat's.
 

@@ -6,7 +6,11 @@
 //! cargo run --release -p benches --bin sync-bytes [-- --figure FOLDER]
 //! ```
 //! Half of the d members are known only to one node, and half only to the other. Byte counts are the UDP payload in
-//! both directions, from the datagram that reveals the difference to the last datagram.
+//! both directions, from the datagram that reveals the difference to the last datagram. The nodes have the preset
+//! `lan`, IPv4 addresses with one port, no metadata and no loss.
+//!
+//! memberlist's bytes are computed, not measured. It sends its full state over TCP at each `PushPullInterval`, whatever
+//! the difference.
 
 mod draw;
 
