@@ -8,5 +8,5 @@
 
 mapfile -t crates < <(cargo metadata --locked --no-deps --format-version 1 |
     jq -r '.packages[] | select(.publish != []) | "--package=\(.name)"')
-# Verifying them would compile all dependencies again. A release does that (docs/releasing.md).
+# Verifying them would compile all dependencies again. A release does that (docs/dev/releasing.md).
 cargo package "${crates[@]}" --locked --allow-dirty --no-verify

@@ -488,7 +488,7 @@ impl fmt::Display for ReplayError {
                     f,
                     "the recording has version {version}, and this program reads version {RECORDING_VERSION}"
                 )?;
-                f.write_str(" (see docs/formats.md)")
+                f.write_str(" (see docs/dev/formats.md)")
             }
             Self::Damaged { at } => write!(
                 f,

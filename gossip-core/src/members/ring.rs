@@ -111,7 +111,7 @@ mod tests {
         }
     }
 
-    /// The expected orders were computed from `docs/protocol.md` with another program.
+    /// The expected orders were computed from `docs/dev/protocol.md` with another program.
     #[test]
     fn the_rings_have_the_documented_orders() {
         let orders = [0, 1, 2].map(|ring| {

@@ -10,7 +10,7 @@
 //! A running cluster switches to encryption in a similar way, with the three values of [`Plain`]: [`Plain::Sent`], then
 //! [`Plain::Accepted`], then [`Plain::Refused`].
 //!
-//! [`crate::wire::sealed`] and `docs/protocol.md` describe sealed datagrams and what they protect against. The
+//! [`crate::wire::sealed`] and `docs/dev/wire.md` describe sealed datagrams and what they protect against. The
 //! application generates the keys and distributes them. Only their ids are visible on the network.
 
 use alloc::vec::Vec;

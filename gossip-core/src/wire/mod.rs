@@ -1,5 +1,5 @@
-//! Encodes and decodes the datagrams of the gossip protocol, in wire format version 2. `docs/protocol.md` explains the
-//! messages.
+//! Encodes and decodes the datagrams of the gossip protocol, in wire format version 2. `docs/dev/protocol.md` explains
+//! the messages, and `docs/dev/wire.md` must agree with this layout.
 //!
 //! ```text
 //!  byte 0        1         2..4            4..8                      8

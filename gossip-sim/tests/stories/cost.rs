@@ -17,7 +17,7 @@ use crate::preloaded_cluster;
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
-/// The sequence numbers of the pings to a node's successor, as `docs/protocol.md` states them.
+/// The sequence numbers of the pings to a node's successor, as `docs/dev/wire.md` states them.
 const SUCCESSOR_SEQUENCES: Range<u32> = 16_384..24_576;
 
 const LOSS_RATES: [f64; 4] = [0.0, 0.1, 0.25, 0.5];

@@ -1,5 +1,5 @@
 //! Tests the effect of every claim in every known state, at a lower, the same and a higher incarnation. The tables were
-//! derived from the section "Membership" of `docs/protocol.md`.
+//! derived from the section "Membership" of `docs/dev/protocol.md`.
 //!
 //! A claim is written as the first letter of its state, followed by its incarnation: `S5` means suspect in
 //! incarnation 5.
