@@ -73,7 +73,7 @@ on h3 'systemctl stop hearsay-agent &&
     rm -r /run/systemd/system/hearsay-agent.service.d'
 fleet_runs "$releases/$previous/hearsay"
 
-follow upgrading 'Upgrade the agents'
+follow library/agents Upgrade
 fleet_runs "$program"
 
 follow upgrading 'Give a running cluster a key'
