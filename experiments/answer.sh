@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Computes every number of the tables in FINDINGS.md again, and fails if one has moved or is missing.
+# Computes every number of the tables in docs/lab/findings.md again, and fails if one has moved or is missing.
 #
 #   experiments/answer.sh [--no-docker | --result FOLDER...] [--text-only] [--store] [--limit SECONDS] [--bin DIR]
 #
 #   --no-docker      skip the rows that need Docker, also where there is one
 #   --result FOLDER  take this Docker result of plans/{ladder,traffic}/containers.toml, instead of making it
-#   --text-only      compute nothing: only compare FINDINGS.md with answer.csv, and the figures' data with their hashes
-#   --store          first replace the figures' data in answer/, and draw the figures
+#   --text-only      compute nothing: only compare findings.md with answer.csv, and the figures' data with their hashes
+#   --store          first replace the figures' data in answer/, and draw the figures in docs/lab/figures
 #   --limit SECONDS  time after which a command counts as failed (1200)
 #   --bin DIR        take the programs from this folder, instead of building them
 #
-# A row of answer.csv is one value: the section of FINDINGS.md and the first cell of its table row (`label`); the
+# A row of answer.csv is one value: the section of findings.md and the first cell of its table row (`label`); the
 # value and its tolerance, absolute or in %; the command that prints it as CSV; the first cells of its row there,
 # or COLUMN=VALUE, joined by `/`, and its column; and `docker` if it needs real containers. No cell may contain a
 # comma. In a command, the words RESULT and TRAFFIC stand for the results of these two plans.
@@ -68,7 +68,7 @@ awk -F, 'NF != 8 || $4 !~ /^[0-9]+(\.[0-9]+)?%?$/ && NR > 1 || $8 !~ /^(docker|n
     "$work/table" >"$work/bad" ||
     fail "answer.csv: expected 8 cells and a tolerance such as 0.1 or 5%: $(cat "$work/bad")"
 
-# Each row of a table in FINDINGS.md must have exactly the values that answer.csv has for it, in their order.
+# Each row of a table in findings.md must have exactly the values that answer.csv has for it, in their order.
 # A last column called "proven" cites theorems, which no command computes.
 check_text() {
     local line
@@ -88,11 +88,11 @@ check_text() {
                 cell = trim(cells[i]); gsub(/,/, "", cell)
                 if (cell != "") stated = stated " " cell
             }
-            if (stated != wanted[name]) print name ": FINDINGS.md states [" stated " ], answer.csv [" wanted[name] " ]"
+            if (stated != wanted[name]) print name ": findings.md states [" stated " ], answer.csv [" wanted[name] " ]"
             seen[name] = 1
         }
-        END { for (name in wanted) if (!(name in seen)) print name ": FINDINGS.md has no such row" }
-    ' "$work/table" "$here/FINDINGS.md" >"$work/text"
+        END { for (name in wanted) if (!(name in seen)) print name ": findings.md has no such row" }
+    ' "$work/table" "$root/docs/lab/findings.md" >"$work/text"
     while IFS= read -r line; do wrong "$line"; done <"$work/text"
 }
 
@@ -232,7 +232,7 @@ store_data() {
             "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}" "$result/plan.toml"
     fi
     if [ -f "$here/answer/containers.csv" ]; then
-        gossip-analysis answer "$here/answer" --out "$here/figures" >&2
+        gossip-analysis answer "$here/answer" --out "$root/docs/lab/figures" >&2
     else
         echo 'answer.sh: the figures are not drawn: answer/containers.csv needs Docker' >&2
     fi

@@ -1,4 +1,4 @@
-//! Draws the three figures of `experiments/FINDINGS.md` from the CSV tables in `experiments/answer/`. This is the
+//! Draws the three figures of `docs/lab/findings.md` from the CSV tables in `experiments/answer/`. This is the
 //! command `gossip-analysis answer`.
 
 use std::collections::BTreeMap;

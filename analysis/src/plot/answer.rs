@@ -1,4 +1,4 @@
-//! Draws the figures of `experiments/FINDINGS.md`, which answers whether gossip can inform N nodes in O(log log N)
+//! Draws the figures of `docs/lab/findings.md`, which answers whether gossip can inform N nodes in O(log log N)
 //! rounds: informed containers against time, rounds against N, and time against datagrams.
 //!
 //! `gossip-analysis answer` writes these figures.

@@ -7,10 +7,10 @@ use crate::plot::{Figure, PlotError, answer};
 use crate::report::page::ReportPage;
 use crate::study::Study;
 
-/// The rounds that each strategy needs in the models. `experiments/FINDINGS.md` is based on the same table.
+/// The rounds that each strategy needs in the models. `docs/lab/findings.md` is based on the same table.
 const ROUNDS_CSV: &str = include_str!("../../../experiments/answer/rounds.csv");
 
-/// The answer. `README.md` and `experiments/FINDINGS.md` open with the same sentence.
+/// The answer. `README.md` and `docs/lab/findings.md` open with the same sentence.
 const SENTENCE: &str = "Gossip can inform N nodes in about log log N rounds instead of log N, if each node makes more \
     calls as the cluster grows: 10,000 nodes need 6 calls per node and round, and a billion need 34.";
 
@@ -20,7 +20,7 @@ const TERMS: &str = "In a call, a node exchanges news with one other. A round is
 
 /// Returns the answer with its source.
 pub(super) fn text() -> String {
-    format!("{SENTENCE} This comes from models: see experiments/FINDINGS.md. {TERMS}")
+    format!("{SENTENCE} This comes from models: see docs/lab/findings.md. {TERMS}")
 }
 
 /// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn the_readme_and_the_findings_open_with_the_sentence_of_the_report() {
-        for file in ["README.md", "experiments/FINDINGS.md"] {
+        for file in ["README.md", "docs/lab/findings.md"] {
             let text = std::fs::read_to_string(format!("{}/../{file}", env!("CARGO_MANIFEST_DIR"))).expect(file);
             let below_title = text.split("\n\n").nth(1).expect("a paragraph");
             let opening = below_title.replace('\n', " ");

@@ -1,7 +1,7 @@
 """Runs a gossip protocol in Hearsay's laboratory, in virtual time or on real nodes.
 
 Copy this file beside your program, derive a class from Node, and pass that class to run(). The manual is
-docs/lab/virtual-time.md.
+docs/lab/programs.md.
 """
 
 import json

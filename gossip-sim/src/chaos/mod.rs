@@ -1,7 +1,7 @@
 //! Runs chaos tests of the gossip protocol. It generates plans with random faults and configurations from seeds, runs
 //! them on a simulated cluster, and shrinks the plans that fail.
 //!
-//! The `checkers` decide whether a run fails. `docs/chaos.md` lists the properties that they check,
+//! The `checkers` decide whether a run fails. `docs/dev/chaos.md` lists the properties that they check,
 //! and explains how to replay a failing seed.
 
 mod acts;

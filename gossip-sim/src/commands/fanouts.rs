@@ -39,7 +39,8 @@ events = { count = 9, every = "200ms", quiet = "0s", idle = "0s" }
 ///
 /// The constant ones are the plan's own, 2, and the one that the growing fan-out reaches at the largest size.
 /// The protocol and the network are those of the plan's first setting, without its faults. Each row is one cluster,
-/// with its median time until all nodes knew an event, in milliseconds.
+/// with its median time until all nodes knew an event, in milliseconds. The columns are
+/// `fanout,size,calls,cluster,all_know_ms`. Each size has 3 to 20 preloaded clusters with nine events each.
 #[derive(Debug, Args)]
 pub(crate) struct FanoutsArguments {
     /// File of a plan, or a result folder. The times of a result go to its file simulated-fanouts.csv.

@@ -15,11 +15,23 @@ use crate::run::Show;
 
 /// Compares spreading, cost and failure detection with a stored table: ends with 0 if all are as good, 1 if one is
 /// worse, 2 if that cannot be told.
+///
+/// The plan runs with 40 seeds. A value is worse if it exceeds its tolerance, and the difference is more than 3.5
+/// standard errors. A quantile is judged by the share of the events that took longer than the stored value. If the
+/// table has no lost events, they fail the gate once five clusters have one.
+///
+/// Nothing can be told if a file cannot be read, a value is not a finite number, a row is missing, repeated or not in
+/// the plan, or only one of plan and table has crashes.
 #[derive(Debug, Args)]
 pub(crate) struct GateArguments {
     /// File of the plan.
     plan: PathBuf,
     /// File of the table. Default: the plan's, with the ending .csv.
+    ///
+    /// It must not be the plan or one of its files of latencies. A spreadsheet may have saved it: UTF-16 with its byte
+    /// order mark, semicolons, tabs, decimal commas, titles, empty rows and further columns are accepted. A number such
+    /// as `1,235` is refused unless the other numbers show what its comma means. Only the columns that the table has
+    /// are judged. With only the first six, the tolerances alone decide.
     #[arg(long, value_name = "FILE")]
     table: Option<PathBuf>,
     /// Replace the table by what is measured.

@@ -19,24 +19,28 @@ pub(crate) enum KernelCommand {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum StrategyName {
+    /// Informed nodes tell the nodes that they call.
     Push,
+    /// Uninformed nodes ask the nodes that they call.
     Pull,
+    /// Both push and pull.
     PushPull,
     /// Push-pull whose fan-out grows with the cluster.
     Grow,
-    /// Push-pull whose fan-out doubles with the age of the rumor.
+    /// Push-pull whose fan-out doubles with the age of the rumor, up to √N and 64. After twice the rounds that this
+    /// growth needs to inform all nodes, it returns to 1.
     Aging,
     /// Push-pull with a fan-out per node from a power law.
     HeavyTail,
-    /// Push-pull that falls silent by counters.
+    /// Push-pull that falls silent by counters. Only with --method nodes, up to 1.2·10⁹ nodes.
     MedianCounter,
-    /// Push-pull where only one incoming call is answered.
+    /// Push-pull where only one incoming call is answered. With --method nodes, up to 2·10⁸ nodes.
     OneAnswer,
-    /// Push-pull with Poisson clocks.
+    /// Push-pull with Poisson clocks. With --method nodes, up to 2·10⁸ nodes, on one thread.
     Poisson,
-    /// A √N-split tree with push-pull beside it.
+    /// A √N-split tree with push-pull beside it. Only with --method nodes, up to 2·10⁸ nodes.
     SqrtTree,
-    /// The clusters of Haeupler and Malkhi.
+    /// The clusters of Haeupler and Malkhi. Only with --method nodes, up to 5·10⁷ nodes, on one thread.
     Cluster,
 }
 
@@ -44,7 +48,7 @@ enum StrategyName {
 enum MethodName {
     /// The exact chain, to 10¹⁸ nodes.
     Exact,
-    /// Every node, to 10⁹ and more.
+    /// Every node, to 4·10⁹ for most strategies.
     Nodes,
 }
 

@@ -13,7 +13,7 @@ use serde::Deserialize as _;
 use super::output;
 use crate::chaos::{Outcome, Plan, Trace, plan_of, run as run_plan};
 
-/// Runs one plan again and prints what happens.
+/// Runs one chaos test again and prints what happens.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReplayArguments {
     /// A seed, or a file with a plan.

@@ -14,7 +14,7 @@ use super::replay::load_plan;
 use crate::chaos::Plan;
 use crate::chaos::shrink::shrink;
 
-/// Finds a smaller plan that still breaks the same promise.
+/// Finds a smaller plan of a chaos test that still breaks the same promise.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ShrinkArguments {
     /// A seed, or a file with a plan.

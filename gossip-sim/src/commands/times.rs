@@ -22,6 +22,8 @@ const ROWS_MAX: usize = 256;
 /// Simulates many clusters of a plan, and writes as CSV when 1, 2, ... all nodes know an event.
 ///
 /// Each time is the median over the events of one cluster, in milliseconds, or `inf` beyond the plan's limit.
+/// The columns are `size,setting,cluster,informed,ms`. The origin is the first informed node, and a cluster has at most
+/// 256 rows. Results with an application or with Serf's nodes are refused.
 #[derive(Debug, Args)]
 pub(crate) struct TimesArguments {
     /// File of a plan, or a result folder. The times of a result go to its file simulated.csv.

@@ -8,7 +8,7 @@
 //! of the run, on every machine and with any number of threads.
 //!
 //! The kernel is not the protocol. Its nodes have neither clocks nor latencies, all start their round together, and an
-//! answer carries what was known when the round began. `docs/kernel.md` has the equations and their accuracy.
+//! answer carries what was known when the round began. `docs/dev/lab.md` has the equations and their accuracy.
 
 pub mod chain;
 mod error;

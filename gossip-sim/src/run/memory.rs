@@ -62,7 +62,9 @@ pub struct MemoryError {
     remedy: &'static str,
 }
 
-/// Estimates the peak memory of one run, in bytes. `docs/lab/simulation.md` compares the estimate with measurements.
+/// Estimates the peak memory of one run, in bytes. For each way to store the members, it was within about a fifth of
+/// the peak that `/usr/bin/time gossip-sim run` measured, at 500 to 50,000 nodes. It includes neither the sites of a
+/// network nor the state of a user's program.
 #[must_use]
 pub fn estimate(plan: &Plan, run: &Run) -> u64 {
     if plan.program_of(&run.key.setting).is_some() {

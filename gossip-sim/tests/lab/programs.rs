@@ -355,6 +355,6 @@ fn an_ordinary_maelstrom_program_is_refused_with_a_pointer_to_the_extension() {
 
     let error = workdir.run("run p.toml --out r", 1);
     assert_contains(&error, "`python3 flood.py` cannot run in virtual time");
-    assert_contains(&error, "docs/lab/virtual-time.md");
+    assert_contains(&error, "docs/lab/programs.md");
     assert!(!workdir.path("r").exists(), "no run has begun");
 }

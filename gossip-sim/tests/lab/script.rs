@@ -1,7 +1,7 @@
 //! Tests the shell script `experiments/answer.sh`.
 //!
-//! `answer.sh` recomputes the numbers in `FINDINGS.md` with the commands that `answer.csv` lists. Here, a `cat` of a
-//! prepared file stands in for those computations.
+//! `answer.sh` recomputes the numbers in `docs/lab/findings.md` with the commands that `answer.csv` lists. Here, a
+//! `cat` of a prepared file stands in for those computations.
 
 use std::path::Path;
 use std::process::Command;
@@ -26,6 +26,7 @@ const OUTPUT: &str = "strategy,loss,rounds,law\npush,0.2,9,between\npush,0,1200.
 fn run_answer_script(old: &str, new: &str, code: i32) -> String {
     let workdir = Workdir::with_plan("");
     std::fs::create_dir(workdir.path("experiments")).unwrap();
+    std::fs::create_dir_all(workdir.path("docs/lab")).unwrap();
     std::fs::copy(
         Path::new(EXPERIMENTS_DIR).join("answer.sh"),
         workdir.path("experiments/answer.sh"),
@@ -33,7 +34,7 @@ fn run_answer_script(old: &str, new: &str, code: i32) -> String {
     .unwrap();
     for (name, text) in [
         ("experiments/answer.csv", ANSWER_CSV),
-        ("experiments/FINDINGS.md", FINDINGS),
+        ("docs/lab/findings.md", FINDINGS),
         ("out.csv", OUTPUT),
     ] {
         workdir.write(name, text.replace(old, new));
@@ -58,8 +59,8 @@ fn a_moved_or_missing_number_fails() {
         ("1200.58", "nan", "is nan, not 1200.5"),
         ("58,log N", "58,between", "is between, not log N"),
         ("push,0,1200", "pull,0,1200", "is missing"),
-        ("1,200.5", "1,200.6", "FINDINGS.md states [ 1200.6 log N ]"),
-        ("|real|7||\n", "", "FINDINGS.md has no such row"),
+        ("1,200.5", "1,200.6", "findings.md states [ 1200.6 log N ]"),
+        ("|real|7||\n", "", "findings.md has no such row"),
         (
             "Laws,push,log N,0,cat out.csv,push/0,law,\n",
             "",
@@ -81,7 +82,7 @@ fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
         0,
     );
 
-    let findings = std::fs::read_to_string(Path::new(EXPERIMENTS_DIR).join("FINDINGS.md")).unwrap();
+    let findings = std::fs::read_to_string(Path::new(EXPERIMENTS_DIR).join("../docs/lab/findings.md")).unwrap();
     let words = findings
         .split([' ', '\n', '|'])
         .filter(|word| word.contains(char::is_alphanumeric))

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Plants each bug of the .txt files in a copy of the tree, and runs seeds until a checker finds it. Prints the tables of
-# docs/chaos.md and docs/control/faults.md. All bugs are in one build, and an environment variable selects one.
+# Plants each bug of the .txt files in a copy of the tree, and runs seeds until a checker finds it. Prints a table of
+# the checker and the seed that found each. All bugs are in one build, and an environment variable selects one.
 #
 #   gossip-sim/tests/planted/run.sh [SEEDS] [NUMBER …]     # the defaults are 0..1000 and all bugs
 #   gossip-sim/tests/planted/run.sh --check                # only checks that all bugs can be planted

@@ -23,7 +23,7 @@ pub struct PageArguments {
     /// Port on 127.0.0.1 [default: a free one]
     #[arg(long, value_name = "N")]
     port: Option<u16>,
-    /// Wait while `latest` names this result.
+    /// Wait while `latest` names this result, so that it is not shown before the next one begins.
     #[arg(long, value_name = "NAME")]
     after: Option<String>,
 }

@@ -155,7 +155,8 @@ pub struct Conductor<B> {
     pub(super) overdue: BTreeSet<String>,
     /// The clock readings of each node whose clock offset is being estimated.
     clock_exchanges: BTreeMap<String, Vec<Exchange>>,
-    /// Time at which the last connection of each node ended.
+    /// Time at which the last connection of each node ended. A kill is recorded at this time, because Docker's engine
+    /// is slow to confirm it.
     pub(super) closed_at_ns: BTreeMap<String, u64>,
     /// The crashed nodes that had datagrams on the wire, and whose processes may therefore still run.
     pub(super) lingering: BTreeMap<String, LingeringNode>,

@@ -143,7 +143,7 @@ fn check_clock(response: &Value) -> anyhow::Result<()> {
     }
     Err(anyhow!(
         "cannot run in virtual time, because its response to init lacks \"clock\": \"lab\": {}. Let it take its clock \
-         from the laboratory as docs/lab/virtual-time.md describes, or choose --backend local or netns",
+         from the laboratory as docs/lab/programs.md describes, or choose --backend local or netns",
         excerpt(response.to_string().as_bytes())
     ))
 }

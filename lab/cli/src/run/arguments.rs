@@ -29,15 +29,27 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "node|network")]
     place: Option<Place>,
     /// Continue this unfinished result.
+    ///
+    /// Finished runs are skipped, an interrupted run starts again, and a failed one is tried once more. A finished
+    /// result is left alone and succeeds. Another plan, seed, part, version, commit or program is refused, and so is a
+    /// result on which another process is working, if the file system has locks. Name the plan again if it has a
+    /// program or an application, and then also repeat any --seed.
     #[arg(long, value_name = "FOLDER")]
     pub(super) resume: Option<PathBuf>,
     /// Make only a part of the runs, such as 3/20: the third, the 23rd, and so on. `merge` joins parts.
+    ///
+    /// Each part makes a folder of its own, so all can share one --out. A part without runs succeeds. A prime N spreads
+    /// the sizes evenly over the parts.
     #[arg(long, value_name = "I/N")]
     part: Option<Part>,
     /// Number of parallel runs of the backend sim [default: one per processor]
+    ///
+    /// The records do not depend on it. The simulator takes fewer if it estimates that the runs would not fit into the
+    /// free memory, the limit of the container or Slurm job, `ulimit -v` or `ulimit -d`. It refuses a plan whose
+    /// largest run does not fit alone. `HEARSAY_MEMORY_CHECK=0` skips this check.
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
-    /// Show the run in a browser.
+    /// Serve a live view of the run, and print its address.
     #[arg(long)]
     pub(super) page: bool,
     /// Port of the page on 127.0.0.1 [default: a free one]
@@ -50,19 +62,29 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "DIR")]
     pub(super) plans: Option<PathBuf>,
 
-    /// Record all inputs of the nodes in the result's folder `inputs`.
+    /// Record all inputs of the nodes in the result's folder `inputs`, which `gossip-sim inputs` replays.
     #[arg(long, help_heading = REAL_NODES)]
     record_inputs: bool,
     /// Name of this instance. Runs of different instances can go on at the same time.
     #[arg(long, value_name = "NAME", help_heading = REAL_NODES)]
     instance: Option<String>,
     /// Network of the nodes (docker and netns) [default: 10.77.0.0/16; another one for other instances]
+    ///
+    /// Its last addresses are not for nodes: `.255.253` is the master's, and `.255.254` is reserved for a gateway.
     #[arg(long, help_heading = REAL_NODES)]
     subnet: Option<String>,
     /// Network interface that carries the macvlan network (docker) [default: a new veth pair]
+    ///
+    /// With this flag the run needs no root. The interface must be up, needs no address, and can carry only one Docker
+    /// network. It can be a spare card, a bridge, or a `tap` device that a program has open. Do not name the card that
+    /// carries the machine's own traffic. Many switches, wireless access points and clouds drop the frames of further
+    /// hardware addresses.
     #[arg(long, value_name = "INTERFACE", help_heading = REAL_NODES)]
     parent: Option<String>,
     /// The nodes' program [default: the variable HEARSAY_NODE, or hearsay-lab-node beside this program]
+    ///
+    /// The file is run once with --version, to tell Hearsay's node from another program. For another program, the
+    /// manifest has its SHA-256, and faults of the links need `place = "network"` or `judge = "udp"`.
     #[arg(long, value_name = "FILE", help_heading = REAL_NODES)]
     pub(super) node_binary: Option<PathBuf>,
 
@@ -73,14 +95,15 @@ pub(crate) struct RunArguments {
     /// Time limit for all standbys to connect [default: 10m]
     #[arg(long, value_name = "TIME", requires = "await_nodes", help_heading = OTHER_MACHINES)]
     await_timeout: Option<String>,
-    /// File with the token that the standbys have too [default: the variable HEARSAY_TOKEN]
+    /// File with the token that the standbys have too, of 16 characters or more [default: the variable HEARSAY_TOKEN]
     #[arg(long, value_name = "FILE", requires = "await_nodes", help_heading = OTHER_MACHINES)]
     token_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum BackendName {
-    /// Docker if an engine answers, local processes otherwise.
+    /// Docker if it can be used. Otherwise local processes, or network namespaces for faults in the network. A plan
+    /// with a program or an application uses Docker only if it names an `image`.
     Auto,
     /// Containers on a macvlan network.
     Docker,
@@ -88,7 +111,7 @@ pub(super) enum BackendName {
     Netns,
     /// Processes on 127.x.y.z.
     Local,
-    /// Virtual time, for up to 10,000 nodes and more.
+    /// The simulator, which runs 10,000 nodes and more in virtual time.
     Sim,
 }
 

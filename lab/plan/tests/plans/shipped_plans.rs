@@ -1,5 +1,4 @@
-//! Tests the experiment plans in `experiments/plans`, and the example plan in the laboratory's guide,
-//! `experiments/README.md`.
+//! Tests the experiment plans in `experiments/plans`, and the example plan in `docs/lab/plans.md`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -127,10 +126,10 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
     assert!(sleeps >= 2, "sleep and mixed have sleepers");
 }
 
-/// The example in experiments/README.md must be a valid plan, and the errors that it quotes must be the real ones.
+/// The example in docs/lab/plans.md must be a valid plan, and the errors that it quotes must be the real ones.
 #[test]
 fn the_guide_tells_the_truth() {
-    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../experiments/README.md");
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/lab/plans.md");
     let guide = std::fs::read_to_string(guide).expect("the guide");
     let block = |kind: &str| {
         let (_, rest) = guide.split_once(&format!("```{kind}\n")).expect("the block begins");

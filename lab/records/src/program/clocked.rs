@@ -1,5 +1,5 @@
 //! The lines of a *clocked* program: one that takes its time, its seed and its timers from the laboratory, and can
-//! therefore run in virtual time. `docs/lab/virtual-time.md` specifies them.
+//! therefore run in virtual time. `docs/lab/program-protocol.md` specifies them.
 //!
 //! A program declares that it is clocked in its response to Maelstrom's `init`. Each later line of its input is one
 //! [`ClockedInput`] for one node. The program responds with any number of [`ClockedOutput`]s, of which the last is

@@ -1,6 +1,6 @@
 //! The JSON lines that the laboratory exchanges with a user's *program*, which implements a node of Maelstrom's
 //! broadcast workload. The simulator and the adapter on real nodes both use this module, so that a program means the
-//! same on every backend. `docs/lab/programs.md` is the manual.
+//! same on every backend. `docs/lab/program-protocol.md` specifies the lines.
 
 pub mod clocked;
 pub mod mistakes;

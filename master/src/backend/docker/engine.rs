@@ -366,6 +366,8 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
         .filter_map(|network| network["Id"].as_str())
         .collect();
     found.add(networks.len(), "network");
+    // Rarely, Docker 20.10 refuses this because the network "has active endpoints", although its containers are gone
+    // (moby issue 42119). Only a restart of the engine helps. Until then another instance can run, on another parent.
     for id in networks {
         let fail = |why| BackendError::new(format!("remove network {}", instance.as_str()), why);
         engine

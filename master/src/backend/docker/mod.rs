@@ -215,7 +215,8 @@ impl Backend for Containers {
     }
 }
 
-/// Runs `act` on all items, two at a time. It goes on after an error, and returns the first error at the end.
+/// Runs `act` on all items, two at a time, because the engine is no faster with more. It goes on after an error, and
+/// returns the first error at the end.
 async fn run_two_at_once<T>(
     items: &[T],
     act: impl AsyncFn(&T) -> Result<(), BackendError>,
