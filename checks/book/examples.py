@@ -17,7 +17,7 @@ from collections import Counter
 from pathlib import Path
 
 # The writer of a page runs this file without `.ci/long`.
-sys.path[0] = str(Path(__file__).resolve().parents[1])
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from book import output, page, shell
 from book.page import Commands, Mark, SavedFile
