@@ -40,7 +40,7 @@ count=0
 serves() {
     publish meter $((++count))
     await "[$(seq -s , "$count")]" readings
-    await '[["smith",true]]' homes
+    await '[["cottage",true]]' homes
 }
 
 # Restarts the provider with the guide's settings and these lines.
@@ -124,7 +124,7 @@ check_postgres() {
     quietly as_nobody pg_ctl start -D database -l database/log -o "-F -k '' -h $address -p $port"
     await '[]' homes
     follow 'Add a home'
-    is smith psql "postgres://home:$password@$address:$port/postgres" -Atc 'SELECT name FROM home_homes'
+    is cottage psql "postgres://home:$password@$address:$port/postgres" -Atc 'SELECT name FROM home_homes'
     run h1 "journalctl && systemctl show $unit && cat /proc/$(service MainPID)/cmdline"
     ! grep -a "$password" h1.out || fail 'the password is visible'
     run h1 "systemctl stop $unit && rm $data/* && mv /root/sqlite/* $data"
@@ -148,11 +148,11 @@ follow Install
 follow Start
 await '[]' homes
 follow 'Add a home'
-grep -q '^smith ' h1.out || fail 'the list lacks the home'
+grep -q '^cottage ' h1.out || fail 'the list lacks the home'
 token=$(grep -xE '\S{40,}' h1.out)
 run h2 "getent hosts h1 | sed 's/ .*/ homes.example.com/' >>/etc/hosts"
 run h2 "systemd-run --unit module /root/target/release/hearsay-home module --data /module --provider '$token'"
-await '[["smith",true]]' homes
+await '[["cottage",true]]' homes
 owner=$(on h2 'cat /module/owner-key')
 publish homeassistant/sensor/meter/power/config '{"state_topic": "meter", "unit_of_measurement": "W"}'
 serves
