@@ -8,6 +8,13 @@
 //! Nonces and tickets are keyed hashes of an address. So nothing is stored, and nothing is repeated, for an address
 //! that has not responded. Once an address has responded, `Paths::identities` maps it to the advertised address of the
 //! agent there.
+//!
+//! An agent greets in four cases:
+//!
+//! - A seed is still no member after half a second.
+//! - A member is new, and the agent does not advertise its socket's address.
+//! - A datagram suggests translation: a `Prove` names another address, decryption fails, or a ticket is out of date.
+//! - An unencrypted `Prove` is about to make an unknown address a member; see `admission`.
 
 use std::hash::{Hash as _, Hasher as _};
 use std::net::SocketAddr;
