@@ -79,6 +79,9 @@ def start(programs: Path, home: Path, scratch: Path) -> Iterator[Shell]:
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, cwd=home, env=variables) as bash:
         try:
             print(SET_UP, file=bash.stdin, flush=True)
-            yield Shell(bash, scratch)
+            shell = Shell(bash, scratch)
+            # This waits for the set-up, and reports if it fails.
+            shell.run("true")
+            yield shell
         finally:
             bash.kill()
