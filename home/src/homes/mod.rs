@@ -1,6 +1,6 @@
 //! Implements `hearsay-home homes`, the commands with which the operator of a provider manages its homes.
 //!
-//! The commands call the provider's REST API. `docs/home/provider.md` is their guide.
+//! The commands call the provider's REST API. `docs/home/homes.md` is their guide.
 
 mod export;
 mod list;

@@ -1,6 +1,10 @@
 //! The MQTT broker that a module runs for its devices, unless it uses an existing one.
 //!
 //! It is built on rmqtt. Hooks authenticate clients, and hand every message to the driver.
+//!
+//! A session ends with its connection, so an MQTT 5 client is granted an expiry of at most a second. Retained messages
+//! keep their properties across restarts, and are delivered with QoS 0. Shared subscriptions are refused. The broker
+//! never sends DISCONNECT, but closes the connection.
 
 use std::collections::HashMap;
 use std::future::pending;

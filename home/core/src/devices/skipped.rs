@@ -1,5 +1,9 @@
 //! Keeps the list of skipped MQTT topics: the descriptions and reports of devices that the smart home does not use,
 //! each with the reason. The web UI and `GET /api/skipped` show this list.
+//!
+//! A description is listed until it is withdrawn or replaced, and an earlier one on its topic stays in use. A report
+//! that does not fit leaves its point unchanged, and is listed until the next good one. A template is listed if it has
+//! never worked, or has failed ten times in a row.
 
 use std::collections::BTreeMap;
 

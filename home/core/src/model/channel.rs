@@ -67,6 +67,18 @@ pub struct Channel {
     pub token: Option<String>,
     /// The kinds of alert that the channel gets, besides the messages of rules. By default it gets all. Each alert is
     /// sent once until its cause ends, also across restarts. A new channel gets those that are present.
+    ///
+    /// `alarm`: A sensor of the class `moisture`, `smoke`, `gas`, `carbon_monoxide` or `safety` is on, a lock is
+    /// jammed, or a rule or a guard reports a danger. `problem` and `tamper` count too, unless the sensor is a
+    /// diagnostic one.
+    ///
+    /// `battery`: A battery is at 15 % or less, or says that it is low. It can alert again once it has been above 30 %.
+    ///
+    /// `dead`: The broker or all main points of a device have been unavailable for 2 minutes, a point has exceeded its
+    /// longest silence by that, or a measuring sensor with a battery has been silent for 25 hours. A virtual point is
+    /// never dead.
+    ///
+    /// `rule`: A rule fails. It can alert again once a run has succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alerts: Option<BTreeSet<Alert>>,
     /// The milliseconds after which an alarm is sent again, until it ends or is acknowledged: from a minute to a day,
@@ -91,16 +103,13 @@ pub struct Channel {
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub enum Alert {
-    /// A sensor of the class `moisture`, `smoke`, `gas`, `carbon_monoxide` or `safety` is on, a lock is jammed, or a
-    /// rule or a guard reports a danger. `problem` and `tamper` count too, unless the sensor is a diagnostic one.
+    /// A device signals an alarm, or a rule or a guard reports a danger.
     Alarm,
-    /// A battery is at 15 % or less, or says that it is low. It can alert again once it has been above 30 %.
+    /// A device's battery is low.
     Battery,
-    /// The broker or all main points of a device have been unavailable for 2 minutes, a point has exceeded its longest
-    /// silence by that, or a measuring sensor with a battery has been silent for 25 hours. A virtual point is never
-    /// dead.
+    /// A device is unavailable, or has been silent for too long.
     Dead,
-    /// A rule fails. It can alert again once a run has succeeded.
+    /// A rule fails.
     Rule,
 }
 

@@ -31,6 +31,9 @@ pub const LIFT_MAX: i64 = 7 * DAY;
 /// valve.
 ///
 /// Two guards may ask for different values of one point only if their conditions exclude each other.
+///
+/// The owner can lift a guard for up to 7 days. A lift outlasts a restart, but not a restore. If the module starts with
+/// a clock that is behind the time that it last saved, a lift ends, and a longest time goes on from there.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

@@ -226,11 +226,13 @@ pub struct OfflineNotices {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(inline, transform = schema::omit_nulls))]
 pub struct OfflineChannelStatus {
+    /// The time of the last delivery, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delivered_at: Option<i64>,
     /// The reason for the refusal, or else the error of the last attempt at a delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// The number of notices that wait for delivery.
     pub queued: usize,
     /// True if the provider finds no address for the channel that it may connect to.
     pub refused: bool,

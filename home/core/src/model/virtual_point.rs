@@ -93,8 +93,6 @@ pub struct VirtualPoint {
     #[serde(skip_serializing_if = "Option::is_none")]
     initial: Option<Value>,
 
-    /// A built-in computation, in place of `template`. Numbers are rounded to six decimals. Inputs in °C and °F cannot
-    /// be mixed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) compute: Option<Computation>,
     /// A Jinja template of up to 8 KiB that prints the value, with the filters and limits of devices' templates. The
@@ -119,7 +117,8 @@ pub struct VirtualPoint {
     pub(crate) thermostat: Option<Thermostat>,
 }
 
-/// A built-in way to compute a value from inputs.
+/// A built-in computation, in place of `template`. Numbers are rounded to six decimals. Inputs in °C and °F cannot be
+/// mixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]

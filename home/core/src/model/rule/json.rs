@@ -53,7 +53,8 @@ pub(super) struct ConditionFields {
     #[cfg_attr(feature = "schema", schemars(schema_with = "super::schema::alternatives"))]
     any: Option<Vec<Condition>>,
     /// The milliseconds for which the condition must have held, from a second to 30 days. A rule allows it only in
-    /// `when`. The timer survives a restart. Pausing the rule or changing its `when` cancels it.
+    /// `when`. The timer survives a restart, and starts again when a lost point returns. Pausing the rule or changing
+    /// its `when` cancels it.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     duration: Option<i64>,

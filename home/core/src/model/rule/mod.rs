@@ -93,6 +93,10 @@ pub struct Rule {
     /// Nothing is restored if a person or a rule without `restore` has set the point otherwise since, or if the earlier
     /// value was unknown. If two such rules set one point, the later one's value applies until it ends, and after both
     /// the value from before the first. The earlier values survive a restart.
+    ///
+    /// A device that is away gets its earlier value when it returns, unless it returns with another. A lamp that was
+    /// lit by a brightness or colour goes off again, but keeps that setting. An edited rule restores the points that it
+    /// no longer sets.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restore: bool,
     /// The milliseconds from the end of the conditions until the earlier values are restored, from a second to 30 days.
@@ -126,6 +130,10 @@ pub struct Rule {
     /// Anything else goes off if the rule has `restore`, or if another rule turns it off on the same sensor or at a
     /// time. Only this last case applies to lights, and to triggers on illuminance, electricity, batteries or prices.
     /// Covers never move.
+    ///
+    /// A heater or sprinkler also goes off when the rule that would turn it off is paused, and with `keep` when a
+    /// condition in `if` ends. While its sensor is lost, a command can turn it on, but its button cannot. When the
+    /// sensor returns, the rule carries on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) safe: Option<Value>,
 }

@@ -22,21 +22,23 @@ const SILENCE_LIMIT_MIN: i64 = 10_000;
 /// The longest time that the owner may give a point as its longest silence, in milliseconds.
 const SILENCE_LIMIT_MAX: i64 = 30 * DAY;
 
-/// The owner's settings for a device.
+/// The owner's settings for a device. `PATCH /api/devices/ID` changes them, and null returns one to its default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DeviceSettings {
-    /// The owner's name for the device.
+    /// The device's name, of up to 255 bytes. By default it has the name that it describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
-    /// The owner's choice of its room.
+    /// The device's room, of up to 255 bytes. Names that differ only in case are one room. By default it is the room
+    /// that the device suggests, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) room: Option<String>,
-    /// The time that the device has to confirm a command, in milliseconds.
+    /// The milliseconds that the device has to confirm a command, from a second to 10 minutes. By default it has until
+    /// the command's deadline, and a cover has a minute. The deadline for publishing does not change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_within: Option<i64>,
-    /// True if the overview shows the device first.
+    /// If true, the overview shows the device first, for the whole household. The default is false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) favourite: bool,
     /// The settings for its points, by id.
@@ -48,19 +50,29 @@ pub struct DeviceSettings {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct PointSettings {
-    /// The owner's name for the point.
+    /// The point's name, of up to 255 bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
-    /// The owner's choice between `number` and `text`.
+    /// `number` or `text`, for a read-only point of the other type, such as a sensor that reports `142` without a unit.
+    /// Earlier readings stay as they are.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub(crate) kind: Option<PointKind>,
-    /// The owner's label for its unit.
+    /// The unit of a number, of up to 255 bytes. It is only a label, and converts no values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unit: Option<String>,
-    /// The milliseconds without a fresh report after which the point is unavailable.
+    /// The point's longest silence: the milliseconds without a fresh report after which it is unavailable and lost,
+    /// from 10 seconds to 30 days. It also runs while the module is down, and for a point that has never reported.
+    /// Commands are still sent. Choose well above the interval at which the sensor repeats an unchanged value.
+    ///
+    /// By default the module infers one for detectors, and for numbers that guards, thermostats and protective rules
+    /// need, once they have reported six times at one interval, and once with an unchanged value. It is three
+    /// intervals, and at least a minute.
+    ///
+    /// A stored virtual point is lost unless it is set this often, which watches an outside script.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) silence_max: Option<i64>,
-    /// The alarm that a binary point's value `true` signals, whatever the point's class.
+    /// The alarm that the value `true` of any bool point signals. `none` silences a point whose class would be an
+    /// alarm, such as a rain sensor. By default the point's class decides.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) alarm: Option<AlarmClass>,
 }
@@ -72,21 +84,19 @@ pub(crate) struct PointSettings {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schemars(rename = "Label"))]
 pub struct DevicePatch {
-    /// The device's name, of up to 255 bytes. Null or empty returns to the device's own name.
+    /// Null or empty returns to the device's own name.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     name: Option<String>,
-    /// The device's room, of up to 255 bytes. Names that differ only in case are one room. Null or empty returns to the
-    /// room that the device suggests, if any.
+    /// Null or empty returns to the room that the device suggests, if any.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     room: Option<String>,
-    /// The milliseconds that the device has to confirm a command, from a second to 10 minutes. By default it has until
-    /// the command's deadline, and a cover has a minute. The deadline for publishing does not change.
+    /// The time that the device has to confirm a command, in milliseconds.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<i64>", range(min = 1000, max = CONFIRM_WITHIN_MAX)))]
     confirm_within: FieldPatch<i64>,
-    /// If true, the overview shows the device first, for the whole household. The default is false.
+    /// True if the overview shall show the device first.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(!default))]
     favourite: Option<bool>,
@@ -107,32 +117,24 @@ fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<St
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schemars(rename = "Custom"))]
 struct PointPatch {
-    /// The point's name, of up to 255 bytes.
+    /// Null or empty returns to the point's own name.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     name: Option<String>,
-    /// `number` or `text`, for a read-only point of the other type, such as a sensor that reports `142` without a unit.
-    /// Earlier readings stay as they are.
+    /// Only a read-only number or text can get another type.
     #[serde(rename = "type", default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<PointKind>", extend("enum" = ["number", "text", null])))]
     kind: FieldPatch<PointKind>,
-    /// The unit of a number. It is only a label, and converts no values.
+    /// A label, which converts no values.
     #[serde(default, deserialize_with = "null_as_empty")]
     #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     unit: Option<String>,
-    /// The point's longest silence: the milliseconds without a fresh report after which it is unavailable and lost,
-    /// from 10 seconds to 30 days. It also runs while the module is down, and for a point that has never reported.
-    /// Commands are still sent. Choose well above the interval at which the sensor repeats an unchanged value.
-    ///
-    /// By default the module infers one for detectors, and for numbers that guards, thermostats and protective rules
-    /// need, once they have reported six times at one interval, and once with an unchanged value. It is three
-    /// intervals, and at least a minute.
+    /// The milliseconds without a fresh report after which the point is unavailable.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
     #[cfg_attr(feature = "schema", schemars(range(min = SILENCE_LIMIT_MIN, max = SILENCE_LIMIT_MAX)))]
     silence_max: FieldPatch<i64>,
-    /// The alarm that the value `true` of any bool point signals. `none` silences a point whose class would be an
-    /// alarm, such as a rain sensor. By default the point's class decides.
+    /// The alarm that the value `true` signals.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(with = "Option<AlarmClass>"))]
     alarm: FieldPatch<AlarmClass>,

@@ -44,7 +44,6 @@ pub struct Key {
     /// The key's name: up to 64 letters of any language. The logbook shows it as the sender of commands.
     #[cfg_attr(feature = "schema", schemars(with = "schema::Name"))]
     pub name: String,
-    /// What the holder may do.
     pub role: Role,
     /// The ids of the devices that a guest may use. The list is required for a guest, and not allowed otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
