@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Sets up the control plane. See docs/control/setup.md.
+# Sets up the control plane. See docs/control/deploy.md.
 set -euo pipefail
 umask 022
 packaging=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
@@ -19,7 +19,21 @@ All of them take:
   --program FILE   The program `hearsay`. Default: build it with cargo
   --wait SECONDS   Longest wait for a service to work. Default: 45
 
-A repeat keeps data, keys and enrolment, and upgrades a changed program.
+compose takes:
+  --base IMAGE     Base of the images, with sh and a recent C library. Default: scratch, with this machine's tools
+  --port PORT      Port of the API and the web UI on 127.0.0.1. Default: 7480
+  --subnet A.B.C   The server gets A.B.C.10. Run --remove before you change it. Default: 10.79.0
+  --project NAME   Prefix of all names. Repeat it in each command. Default: hearsay-control
+  --remove         Remove the containers, volumes, network and images
+
+A repeat keeps data, keys and enrolment, and upgrades a changed program. A token of another server enrols the host
+there. A failure restores the settings, but leaves the new program, which may have migrated the database.
+
+server and host use the paths of the Debian package, which can take over later: /usr/bin/hearsay,
+/usr/lib/systemd/system/hearsay-*.service, /etc/hearsay and /var/lib/hearsay. server logs root in as admin. host needs
+the agent's log at the level info.
+
+The containers have no systemd, so a restart ends their commands and daemons. The API is not encrypted between them.
 END
 }
 

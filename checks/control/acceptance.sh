@@ -164,9 +164,12 @@ row_one_server() { refused "another server uses demo/server, with process number
 
 # ---- three machines ----
 
-# Runs the commands of the guide as they stand. Those without ssh are for h1.
-guide() {
-    section "$repository/docs/control/guide.md" "$1"
+guide() { run_section "$repository/docs/control/deploy.md" "$1"; }
+backup_guide() { run_section "$repository/docs/control/backups.md" "$1"; }
+
+# Runs the commands under a heading as they stand: run_section PAGE TITLE. Those without ssh are for h1.
+run_section() {
+    section "$1" "$2"
     cat section.sh
     printf -- '---\n'
     if grep -q 'ssh root@' section.sh; then . ./section.sh; else on h1 "$(<section.sh)"; fi
@@ -186,7 +189,9 @@ connected() { ssh h1 hearsay host ls | grep -c ' connected '; }
 
 row_guide() {
     guide 'Run commands'
-    guide 'Restart a service, host by host'
+    run on h1 "hearsay exec --on 'all,!h3' --group --shell 'df -h / | tail -n 1'"
+    run ssh h1 hearsay host label h2,h3 role=front
+    run ssh h1 hearsay exec --on role=front --parallel 1 --timeout 5m -- systemctl restart nginx
     docker rm -f "$name-h3" >/dev/null
     add_host h3
     wait_for_host h3
@@ -198,9 +203,9 @@ row_guide() {
     guide 'Remove a host'
     prints 'h3 was removed' ssh h3 journalctl --no-pager -n 3 -u hearsay-host
     guide 'Replace a host'
-    guide 'Back up'
+    backup_guide 'Back up'
     run ssh h1 hearsay exec --on all -- touch /tmp/after-backup
-    guide Restore
+    backup_guide Restore
     prints 3 connected
     run ssh h1 hearsay exec --on all -- test -e /tmp/after-backup
 }

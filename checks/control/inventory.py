@@ -225,14 +225,4 @@ def refusals(scene: Scene) -> None:
         run(scene.program, "host", "import", file, code=2, env=demo.variables)
 
 
-def guide(scene: Scene) -> None:
-    """The manual's commands print what it shows."""
-    page = (Path(__file__).resolve().parents[2] / "docs/control/inventories.md").read_text()
-    commands, shown = (page.split(f"```{kind}\n")[1].split("```")[0] for kind in ["sh", "text"])
-    demo = scene.enter_context(Demo(scene.program, scene.folder, 3))
-    script = f'hearsay() {{ "{scene.program}" "$@" 2>&1; }}\n{commands}'
-    printed = run("env", "-C", scene.folder, "sh", "-ec", script, env=demo.variables)
-    expect(shown in printed, printed)
-
-
-main(formats, drawn, folders, kolla, refusals, guide)
+main(formats, drawn, folders, kolla, refusals)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A server and a host among nginx, Caddy, Prometheus, PostgreSQL with TLS, and PgBouncer.
-# Usage: surroundings.sh PROGRAM [PART...]. Configurations come from docs/control/network.md.
+# Usage: surroundings.sh PROGRAM [PART...]. Configurations come from docs/control/network.md and server.md.
 # programs: hearsay
 # needs: apt:curl apt:openssl deb:nginx deb:caddy deb:prometheus deb:initdb=postgresql deb:pgbouncer isolated
 # minutes: 4
@@ -183,7 +183,7 @@ part_nginx() {
 
     step 'nginx under a sub-path'
     stop nginx
-    start_nginx < <(block 'location /hearsay/ ')
+    start_nginx < <(block 'location / ' | sed "s|location / .*|$(block 'location /hearsay/ ')|")
     refused 'with a web page' hearsay host ls
     log_in "$proxy/hearsay/"
     check_streams sub-path KILL
@@ -266,8 +266,8 @@ part_monitoring() {
     openssl x509 -in server/identity.pem -out server.pem
     curl -fsS --cacert server.pem https://127.0.195.1:18480/healthz
     curl -fsS --cacert server.pem --connect-to hearsay:18480:127.0.0.1 https://hearsay:18480/healthz
-    block scrape_configs | sed "s|h1:7480|127.0.0.1:18480|; s|/etc/prometheus/hearsay-|$work/|; s|/token|/credentials|" \
-        >prometheus.yml
+    document=$repository/docs/control/server.md block scrape_configs |
+        sed "s|h1:7480|127.0.0.1:18480|; s|/etc/prometheus/hearsay-|$work/|; s|/token|/credentials|" >prometheus.yml
     echo 'global: { scrape_interval: 1s }' >>prometheus.yml
     start prometheus prometheus --config.file prometheus.yml --storage.tsdb.path metrics \
         --web.listen-address 127.0.195.4:9090

@@ -26,7 +26,7 @@ start_sshd
 hearsay demo up 1
 mkdir "$work/guide"
 cp "$work/ssh/config" "$work/guide/ssh_config"
-run_guide docs/control/ssh.md
+run_guide <(sed -n '/page run by/,$p' docs/control/ssh.md)
 is '.facts.ssh == "root@db1" and .facts.processors > 0 and .facts.memory_bytes > 0 and .facts.disk_bytes > 0'
 [ ! -e /etc/machine-id ] || is ".machine == \"$(cat "$work/ssh/machine-id")\""
 
