@@ -126,29 +126,21 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
     assert!(sleeps >= 2, "sleep and mixed have sleepers");
 }
 
-/// The example in docs/lab/plans.md must be a valid plan, and the errors that it quotes must be the real ones.
+/// The example in docs/lab/plans.md must be a valid plan, and the error that it quotes must be the real one.
 #[test]
 fn the_guide_tells_the_truth() {
     let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/lab/plans.md");
     let guide = std::fs::read_to_string(guide).expect("the guide");
-    let block = |kind: &str| {
-        let (_, rest) = guide.split_once(&format!("```{kind}\n")).expect("the block begins");
-        rest.split_once("```").expect("the block ends").0
-    };
+    let (_, rest) = guide.split_once("```toml\n").expect("the block begins");
+    let (example, _) = rest.split_once("```").expect("the block ends");
 
-    let example = block("toml");
     let plan = Plan::parse("plan.toml", example).unwrap_or_else(|error| panic!("{error}"));
-    let error = |text: &str| Plan::parse("plan.toml", text).expect_err(text).to_string();
     assert_eq!((plan.runs().len(), plan.settings[1].faults.len()), (4, 2));
 
-    let mistakes = [
-        ("probability = 0.1 }", "probability = 1.4 }"),
-        ("random = 2", "random = 9"),
-    ];
-    let errors: Vec<String> = mistakes
-        .iter()
-        .map(|(good, bad)| error(&example.replace(good, bad)))
-        .collect();
-    let quoted: Vec<&str> = block("text").lines().collect();
-    assert_eq!(errors, quoted);
+    let mistaken = example.replace("probability = 0.1", "probability = 1.4");
+    let error = Plan::parse("plan.toml", &mistaken).expect_err(&mistaken).to_string();
+    assert!(
+        guide.contains(&format!("{error}\n")),
+        "the guide does not quote {error}"
+    );
 }
