@@ -193,8 +193,8 @@ enum AnalysisCommand {
         /// Folder with containers.csv, rounds.csv and cost.csv.
         ///
         /// containers.csv is a result's curves.csv, of which the first setting is drawn. rounds.csv has the columns
-        /// `strategy,loss,nodes,rounds,low,high`, and cost.csv has `strategy,loss,all_know_ms,low_ms,high_ms,datagrams`.
-        /// `loss` is a probability.
+        /// `strategy,loss,nodes,rounds,low,high`, and cost.csv has
+        /// `strategy,loss,all_know_ms,low_ms,high_ms,datagrams`. `loss` is a probability.
         tables: PathBuf,
         /// Output folder.
         #[arg(long, value_name = "DIR")]
