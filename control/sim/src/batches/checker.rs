@@ -1,6 +1,11 @@
 //! Checks the properties of batches in the control plane's simulation. The simulated server calls most of these checks
 //! when it saves a transaction.
 //!
+//! - `attempts`: an item starts at most `retries` + 1 times until its batch is retried, and never after its success.
+//! - `slots`: an item starts only in a free slot, and not during an exclusive job.
+//! - `items`: each job has the right item, a batch's counts are those of its items, and it ends while it has a host.
+//! - `output`: when an item succeeds, the server has all its output, unless that has not arrived by the deadline.
+//!
 //! The starts of an item are counted from the jobs that were really created, not from the server's own rows about the
 //! batch.
 

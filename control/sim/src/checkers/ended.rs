@@ -1,5 +1,8 @@
 //! Checks the property `ended` of the control plane's simulation: once the server has saved a host's report that a task
 //! has ended, the task's command is not running and does not start later.
+//!
+//! A command may still start after the server has given up its task, if its host was cut off or only seemed dead. The
+//! host then reports it late.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! Finds the volumes of a new container that would hide data in the mounts that it inherits from the old container.
+//!
+//! Such a volume gets a warning. If it comes from the image's `VOLUME` and the old container has that path, preparing
+//! fails unless the update is forced.
 
 use std::path::Path;
 

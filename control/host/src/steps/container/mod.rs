@@ -1,5 +1,8 @@
 //! Implements updates of the kind `container`, which replace a Docker container. The old container is stopped and kept
 //! under another name, so that a restore can revive it as it was.
+//!
+//! The old one loses its restart policy and becomes `NAME-before-TICKET`, and the new one has the label
+//! `hearsay.update=TICKET`. Later updates remove the old containers that no rollback needs, but never their volumes.
 
 pub(super) mod docker;
 mod hidden;

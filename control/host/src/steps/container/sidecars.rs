@@ -6,6 +6,8 @@
 //!
 //! The original is kept as `NAME-beside-TICKET` for a restore. Files outside its volumes are not copied. A stopped
 //! sidecar is only named, and one with `--rm` makes preparing fail.
+//!
+//! If the sidecar is a component too, the later of the two updates has to be rolled back first.
 
 use anyhow::{Context, Result, bail};
 use hearsay_control::model::step::Ticket;
