@@ -33,7 +33,7 @@ fails_with() {
 }
 
 step 'the guide'
-out=$(cd "$work" && guide adviser 1 -e "s/8080/$port/")
+out=$(cd "$work" && guide adviser 1 -e "s/8080/$port/" && guide adviser 2)
 echo "$out"
 contains "$out" 'No such file or directory'
 [ ! -e "$work/fix.toml" ] || hearsay job submit --dry-run "$work/fix.toml"

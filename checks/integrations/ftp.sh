@@ -42,7 +42,7 @@ hearsay() { setpriv --reuid hearsay --regid hearsay --init-groups "$work/bin/hea
 # shellcheck source=/dev/null
 . /etc/hearsay/server.env
 quietly hearsay demo up 2 -- --drop "$HEARSAY_DROP" --drop-account "$HEARSAY_DROP_ACCOUNT"
-guide inbox 1 -e 's/cluster web/cluster demo/'
+guide inbox 4
 
 # Starts the example on loopback: start_vsftpd [SETTING...]
 start_vsftpd() {

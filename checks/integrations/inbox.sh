@@ -32,7 +32,7 @@ stop() {
 # Fails unless a text has another: contains TEXT PART
 contains() { [[ $1 == *"$2"* ]] || fail "expected '$2' in: $1"; }
 
-# Runs a block of commands from a page of the manual, changed by sed: guide PAGE NUMBER [SED_ARGUMENTS...]
+# Runs a block of commands from a page of the book, changed by sed: guide PAGE NUMBER [SED_ARGUMENTS...]
 guide() {
     local block
     block=$(awk -v wanted="$2" '/^```/ { inside = ($0 == "```sh" && ++count == wanted); next } inside' \

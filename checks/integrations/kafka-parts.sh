@@ -15,12 +15,12 @@ was_sent_twice() { [ "$(read_topic tasks | grep -c "$1")" = 2 ]; }
 
 check_guide() {
     local out
-    out=$(guide kafka 1 -e "s/127.0.0.1:9092/$brokers/")
+    out=$(guide inbox 5 -e "s/127.0.0.1:9092/$brokers/")
     contains "$out" 'SUCCESSFUL: 3 of 3 hosts succeeded'
     contains "$out" '"what":"job.ended"'
     contains "$out" $'Linux\nLinux'
     eventually status '.key == "k1" and .what == "job.ended" and .state == "SUCCESSFUL"'
-    out=$(cd "$work" && guide kafka 2 -e "s/127.0.0.1:9092/$brokers/")
+    out=$(cd "$work" && guide inbox-messages 1 -e "s/127.0.0.1:9092/$brokers/")
     contains "$out" $'job 3 SUCCESSFUL: 3 of 3 hosts succeeded\nLinux'
     ! status '.what == "refused"' || fail 'a message from before the first start was answered'
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/control/kafka.md with kcat and librdkafka's mock cluster.
+# Jobs from Kafka, as in docs/control/inbox.md, with kcat and librdkafka's mock cluster.
 # programs: hearsay
 # needs: apt:jq apt:openssl apt:kcat
 # minutes: 3

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/control/redis.md with redis-cli and Debian's Redis.
+# Jobs from Redis, as in docs/control/inbox.md, with redis-cli and Debian's Redis.
 # Usage: redis.sh PROGRAM [SERVER], where SERVER replaces redis-server.
 # programs: hearsay
 # needs: apt:jq apt:openssl apt:redis-cli=redis-tools
@@ -23,7 +23,8 @@ start_redis() {
 check_guide() {
     send "$(counting_job early)"
     sleep 0.1
-    contains "$(guide redis 1 -e "s/6379/$port/; s/^redis-cli/& -p $port/")" '"what":"host.'
+    guide inbox 2 -e "s/6379/$port/; s/^redis-cli/& -p $port/" >/dev/null
+    contains "$(cli XREAD BLOCK 5000 STREAMS hearsay:status 0)" '"what":"host.'
     eventually status '.key == "k1" and .what == "job.ended" and .state == "SUCCESSFUL" and .job == 1'
     eventually is true HGET hearsay:host:h3 connected
     eventually is true HGET hearsay:host:h3 alive
@@ -87,7 +88,7 @@ check_trimming() {
 }
 
 check_login() {
-    guide redis 2 -e "s/^redis-cli/& -p $port/; s/PASSWORD/se@cret/" >/dev/null
+    guide inbox-messages 2 -e "s/^redis-cli/& -p $port/; s/PASSWORD/se@cret/" >/dev/null
     quietly hearsay demo up 2 -- --redis "rediss://hearsay:se@cret@127.0.0.1:$tls_port/3" --redis-account admin
     eventually grep -q 'UnknownIssuer' "$work/login/demo/server.log"
     quietly hearsay demo up 2 -- --redis-account admin --inbox-max-age 1m \

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/control/kafka.md with kcat and the broker tansu, also with a login and TLS.
+# Jobs from Kafka, as in docs/control/inbox.md, with kcat and the broker tansu, also with a login and TLS.
 # programs: hearsay
 # needs: apt:jq apt:openssl apt:kcat apt:socat conda:librdkafka crate:tansu@0.6.0,libsql
 # minutes: 3

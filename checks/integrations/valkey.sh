@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/control/redis.md with conda-forge's Valkey.
+# Jobs from Redis, as in docs/control/inbox.md, with conda-forge's Valkey.
 # programs: hearsay
 # needs: apt:jq apt:openssl apt:redis-cli=redis-tools conda:valkey-server
 # minutes: 2

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Batches on real processes: the guide's commands, killed processes, and the memory of a million waiting items.
+# Batches on real processes: each command, killed processes, and the memory of a million waiting items.
 # programs: hearsay
 # needs: apt:jq
 # minutes: 3
@@ -14,8 +14,23 @@ has() { hearsay batch show "$1" --json | jq -e "$2" >/dev/null; }
 newest() { hearsay batch ls --limit 1 --json 2>/dev/null | jq .id; }
 kilobytes() { awk -v name="$1:" '$1 == name { print $2 }' "/proc/$(demo_pid server)/status"; }
 
-step 'the guide'
-run_guide docs/control/batches.md
+step 'each command'
+hearsay demo up 3
+hearsay batch run --on all --count 20 -- factor {}
+printf '%s\n' /etc/passwd /etc/group >"$work/inputs"
+hearsay batch run --on all --each "$work/inputs" --retries 2 --detach -- sha256sum {}
+hearsay batch output 2 --follow
+# shellcheck disable=SC2016
+hearsay batch run --on all --each - -- sh -c 'gzip <"$HEARSAY_ITEM" | wc -c' <"$work/inputs"
+hearsay batch run --on all --each "$work/inputs" --expand --dry-run -- cp {} '/backup/{/}.old'
+hearsay batch run --on all --each "$work/inputs" -I @ --dry-run -- find @ -exec wc -l {} +
+hearsay batch run --on all --count 1000 --detach -- sleep 1
+hearsay batch show 4
+hearsay batch cancel 4
+hearsay batch retry 4 --detach
+hearsay batch cancel 4
+hearsay batch ls
+hearsay batch rm 4
 
 step '10,000 items, with a host and the server killed midway'
 hearsay demo up 4

@@ -10,19 +10,27 @@
 remove_hosts() { [ ! -e demo ] || hearsay demo down; }
 after_check() { remove_hosts; }
 
-# Runs the commands below a heading, from the top of the repository: guide FILE TITLE
-guide() {
-    awk -v title="## $2" '/^## /{ours = $0 == title} /^```/{code = !code && /sh/; next} ours && code' \
-        "$repository/docs/control/$1" | sed -E 's/^(.*[^ ]) +# exits 1.*/if \1; then exit 1; fi/' >guide.sh
-    [ -s guide.sh ] || fail "$1 has no commands under \"$2\""
-    (cd "$repository" && PATH=$work:$PATH "${inside[@]}" bash -e "$work/guide.sh") >guide.log 2>&1 || fail "$1"
+check_commands() {
+    quietly hearsay demo up 3
+    quietly hearsay service add zk --stack zookeeper --on h1,h2,h3 --set client_port=12181 --set heap=64m
+    hearsay service status zk >status.log
+    is 2 grep -c '^h. .* healthy  1 .*follower$' status.log
+    is 1 grep -c '^h. .* healthy  1 .*leader$' status.log
+
+    quietly hearsay service set zk tick_time=1000 --dry-run
+    quietly hearsay service set zk tick_time=1000 --soak 2s
+    ! hearsay service set zk heap=wrong >operation.log 2>&1 || fail 'a wrong heap was accepted'
+    ! hearsay service set zk bind=192.0.2.1 >operation.log 2>&1 || fail 'a foreign address was accepted'
+    quietly hearsay service revert zk 1 --soak 2s
+    quietly hearsay service history zk
+    quietly hearsay service rm zk
 }
 
-check_guides() {
-    guide services.md 'Three ZooKeepers'
-    is 2 grep -c '^h. .* healthy  1 .*follower$' guide.log
-    is 1 grep -c '^h. .* healthy  1 .*leader$' guide.log
-    guide stacks.md 'Write one'
+# The page's commands run from the top of the repository.
+check_guide() {
+    awk '/^```/ { inside = $0 == "```sh"; next } inside' "$repository/docs/control/stacks.md" >guide.sh
+    (cd "$repository" && PATH=$work:$PATH "${inside[@]}" bash -e -o pipefail "$work/guide.sh") >guide.log 2>&1 ||
+        fail 'a command of the page has failed'
     grep -qx 'Welcome from h3' guide.log || fail 'the example does not greet'
 }
 
@@ -62,6 +70,7 @@ check_redis() {
 
 isolate
 cp "$original" "$program"
-checks guides 'the commands of services.md and stacks.md' \
+checks commands 'each command of a service' \
+    guide 'the example of a stack' \
     zookeeper 'a client loses no write during changes and rollbacks, and the quorum stays' \
     redis 'a primary and its replicas, with a password, lose no write'
