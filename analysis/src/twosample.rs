@@ -126,6 +126,18 @@ struct PermutationOutcome {
     statistics: Vec<f64>,
 }
 
+/// Returns the least p-value that a permutation test of `a` units against `b` can give.
+pub(crate) fn lowest_p(a: usize, b: usize, permutations: usize) -> f64 {
+    let divisions = ways(a + b, a);
+    if divisions > permutations as f64 {
+        return 1.0 / (1 + permutations) as f64;
+    }
+
+    // Sides of equal size can change places, which leaves the statistic as it is.
+    let as_extreme = if a == b { 2.0 } else { 1.0 };
+    as_extreme / divisions
+}
+
 /// Returns the number of ways to choose `chosen` of `units` for the first sample.
 #[must_use]
 pub(crate) fn ways(units: usize, chosen: usize) -> f64 {

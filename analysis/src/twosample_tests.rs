@@ -50,6 +50,17 @@ fn the_permutation_p_value_of_kolmogorov_and_smirnov_by_hand() {
     assert!([1.0 / 3.0, 2.0 / 3.0, 1.0].contains(&test(&[1.0, 2.0], &[3.0], 2).p));
 }
 
+#[test]
+fn samples_that_lie_far_apart_get_the_lowest_p_value() {
+    for (a, b) in [(3, 3), (4, 4), (3, 5), (12, 12)] {
+        let time = |cluster: usize| cluster as f64 + if cluster < a { 0.0 } else { 1000.0 };
+        let curves: Vec<Vec<Curve>> = (0..a + b).map(|cluster| vec![curve(1, &[time(cluster)])]).collect();
+
+        let test = energy(&curves[..a], &curves[a..], 999, &mut rng(1, "test")).expect("samples");
+        assert_eq!(test.p, lowest_p(a, b, 999), "{a} against {b}");
+    }
+}
+
 /// Two clusters are compared with one, and their values do not overlap. The events of a cluster stay together, so there
 /// are three ways to choose the single cluster, instead of C(9, 3) ways to choose three events. Choosing the middle
 /// cluster gives the smallest distance.

@@ -13,7 +13,7 @@ use crate::report::format::{interval, ms, significant};
 use crate::report::page::{Options, ReportError, ReportPage};
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::slower::Verdict;
-use crate::twosample::{Distance, Unit, ways};
+use crate::twosample::{Distance, Unit, lowest_p};
 use crate::unfinished::Unfinished;
 
 /// Writes `comparison.html`, `comparison.md`, `plots/` and `tables/` into `folder`. Returns the HTML page's path.
@@ -202,8 +202,7 @@ fn lowest_p_note(run: &RunComparison) -> String {
     match run.unit() {
         Unit::Event => String::new(),
         Unit::Cluster => {
-            // `ways` is the binomial coefficient: the number of ways to divide the clusters between the sides.
-            let lowest_p = 1.0 / ways(a + b, a).min((1 + PERMUTATIONS) as f64);
+            let lowest_p = lowest_p(a, b, PERMUTATIONS);
             format!(
                 " (of clusters; {a} against {b} can give no less than {})",
                 p_value(lowest_p)
