@@ -44,7 +44,6 @@ fn the_reference_of_the_settings_of_a_home_is_current() {
         "EnergySetup",
         "Guard",
         "Heartbeat",
-        "OfflineNotices",
         "Place",
         "Scene",
         "Thermostat",
