@@ -3,7 +3,6 @@
 //! Each API builds its document in a test, and serves the stored file. So no program contains a generator.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
@@ -11,9 +10,6 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::Problem;
-
-/// If this environment variable is set, [`Api::assert_is_stored`] writes the file.
-const UPDATE_VARIABLE: &str = "HEARSAY_REGENERATE";
 
 /// A document under construction.
 #[derive(Debug)]
@@ -76,19 +72,10 @@ impl Api {
         self.document
     }
 
-    /// Asserts that `file` has the finished document.
-    pub fn assert_is_stored(self, file: &Path) {
-        let text = format!("{:#}\n", self.finish());
-        if std::env::var_os(UPDATE_VARIABLE).is_some() {
-            std::fs::write(file, &text).expect("the file is in a checkout");
-        }
-
-        let is_current = std::fs::read_to_string(file).is_ok_and(|stored| stored == text);
-        assert!(
-            is_current,
-            "{} is out of date: run this test with {UPDATE_VARIABLE}=1",
-            file.display()
-        );
+    /// Returns the finished document as the text of its file.
+    #[must_use]
+    pub fn into_text(self) -> String {
+        format!("{:#}\n", self.finish())
     }
 }
 

@@ -19,7 +19,8 @@ fn the_stored_description_is_the_generated_one() {
     messages::describe(&mut api);
     process::describe(&mut api);
     state::describe(&mut api);
-    api.assert_is_stored(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/openapi.json"));
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/openapi.json");
+    hearsay_testing::assert_is_generated(&file, &api.into_text());
 }
 
 fn head() -> Value {

@@ -79,7 +79,8 @@ fn the_stored_document_is_current() {
     updates::describe(&mut api);
     webhooks::describe(&mut api);
 
-    api.assert_is_stored(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api/openapi.json"));
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api/openapi.json");
+    hearsay_testing::assert_is_generated(&file, &api.into_text());
 }
 
 fn define_problems(api: &mut Api) {
