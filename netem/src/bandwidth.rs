@@ -47,8 +47,11 @@ impl Bandwidth {
     }
 }
 
-/// A rate between 1 kbit/s and 1,000 Gbit/s, written like `"10Mbit/s"`, `"10 Mbps"` or `"125kB/s"`.
+/// A rate between 1 kbit/s and 1,000 Gbit/s, written like `"10Mbit/s"`, `"10 Mbps"` or `"125kB/s"`. A capital `B`
+/// counts bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(extend("pattern" = "^[0-9. ]+[kKmMgG]?([bB]it(/s)?|[bB]ps|B/s) *$")))]
 #[serde(try_from = "String", into = "String")]
 pub struct Rate(u64);
 

@@ -29,6 +29,12 @@ pub enum SpecError {
 
 /// A probability in 0..=1.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd, Default, Serialize, Deserialize)]
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(description = "A probability is a number from 0 to 1.")
+)]
+#[cfg_attr(feature = "schema", schemars(extend("minimum" = 0, "maximum" = 1)))]
 #[serde(try_from = "f64", into = "f64")]
 pub struct Probability(f64);
 
@@ -103,6 +109,18 @@ impl Span {
     }
 }
 
+/// The schema of a plan defines this name once, for spans and for the durations of the protocol.
+#[cfg(feature = "schema")]
+impl schemars::JsonSchema for Span {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "Duration".into()
+    }
+
+    fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        String::json_schema(generator)
+    }
+}
+
 impl TryFrom<String> for Span {
     type Error = SpecError;
     fn try_from(text: String) -> Result<Self, SpecError> {
@@ -131,8 +149,9 @@ impl fmt::Display for Span {
     }
 }
 
-/// The direction of a datagram, seen from the node that applies the fault.
+/// The direction of a datagram, seen from the node that has the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Direction {
     /// The node sends the datagram.
@@ -191,11 +210,13 @@ pub struct Delay {
 
 /// A fault that drops the next `count` datagrams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DropNext {
-    /// The number of datagrams to drop.
+    /// The number of datagrams to drop, at least 1.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub count: u32,
-    /// Direction of the datagrams. Incoming by default.
+    /// The direction of these datagrams. The default is `"in"`.
     #[serde(default = "incoming")]
     pub direction: Direction,
 }
@@ -205,11 +226,12 @@ fn incoming() -> Direction {
     Direction::In
 }
 
-/// A fault under which the node sends and receives nothing for a while.
+/// A fault that takes a node out of the cluster for a while.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Sleep {
-    /// The time after which the node wakes up.
+    /// The time after which the node wakes up. It must be above 0.
     pub duration: Span,
 }
 

@@ -79,7 +79,8 @@ pub(crate) fn description(schema: &Value) -> String {
 /// Lists the keys and the alternatives of a schema, as far as no named type has them.
 pub(crate) fn details(schema: &Value) -> String {
     let mut text = String::new();
-    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+    let properties = schema["properties"].as_object().into_iter().flatten();
+    for (name, property) in properties.filter(|(_, property)| property.get("x-listed-in").is_none()) {
         let is_required = elements(&schema["required"]).any(|required| required == name.as_str());
         text += &key(&format!("**`{name}`**"), property, &description(property), is_required);
     }

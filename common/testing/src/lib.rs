@@ -6,6 +6,7 @@
 mod generated;
 pub mod http;
 pub mod need;
+pub mod schema;
 mod size;
 mod wait;
 

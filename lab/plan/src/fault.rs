@@ -59,80 +59,96 @@ pub enum Action {
     Churn(Churn),
 }
 
-/// The nodes that suffer a fault.
+/// A choice of nodes.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Nodes {
     /// All nodes.
     #[default]
     All,
-    /// This many nodes, drawn from the seed. For a fault that makes nodes unreachable, the draw excludes the nodes that
-    /// have another such fault in the same setting.
+    /// This many nodes, drawn from the seed. For an outage, the draw excludes the `origin` and the nodes of other
+    /// outages.
     Random(u32),
-    /// The nodes with these names.
+    /// The nodes with these names, such as `["n001", "n007"]`. They must exist at every size.
     Named(Vec<String>),
-    /// This fraction of the nodes, drawn as for `Random`.
+    /// This share of each cluster, above 0 and at most 1. It is rounded, but is at least one node. The nodes are drawn
+    /// as for `random`.
     Share(f64),
 }
 
-/// The parameters of a partition.
+/// A partition of the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Partition {
-    /// The duration of the partition.
+    /// The time after which the partition ends. It must be above 0.
     pub duration: Span,
-    /// The only direction that is cut, seen from the fault's nodes. `None` means both.
+    /// The only direction that is cut: `"out"` keeps the nodes from sending, and `"in"` from receiving. By default both
+    /// are cut.
     pub direction: Option<Direction>,
 }
 
-/// A crash. `crash = {}` is permanent.
+/// A crash, with or without a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Crash {
-    /// Time after which the node is started again at its old address.
+    /// The time after which the node starts again at its old address, and joins. Its other faults continue. A real node
+    /// is late by the time that its start takes. By default it does not restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restart: Option<Span>,
-    /// True if the node restarts with the state that it had at the crash, false if it restarts with none.
+    /// If true, the node restarts with the state that it had at the crash. This needs `restart`, Hearsay's nodes and
+    /// the simulator. The default is false.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub snapshot: bool,
 }
 
-/// Nodes join, leave and crash, each as an independent Poisson process. The nodes are drawn from those without
-/// another fault.
+/// Nodes join, leave and crash, each as an independent Poisson process. At least one rate must be above 0. The nodes
+/// are drawn from those without another fault.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Churn {
-    /// New nodes per second, on average.
+    /// The mean number of new nodes per second, up to 10,000. The default is 0.
     #[serde(default)]
+    #[cfg_attr(test, schemars(range(min = 0, max = 10_000)))]
     pub joins: f64,
-    /// Graceful leaves per second, on average.
+    /// The mean number of graceful leaves per second, up to 10,000. The default is 0.
     #[serde(default)]
+    #[cfg_attr(test, schemars(range(min = 0, max = 10_000)))]
     pub leaves: f64,
-    /// Crashes per second, on average.
+    /// The mean number of crashes per second, up to 10,000. The default is 0.
     #[serde(default)]
+    #[cfg_attr(test, schemars(range(min = 0, max = 10_000)))]
     pub crashes: f64,
-    /// The duration of the churn.
+    /// The time after which the churn ends. It must be above 0.
     pub duration: Span,
 }
 
 /// The repetitions of a fault, which all affect the same nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "{ every = \"10s\", count = 3 }")]
 pub struct Repeat {
-    /// The time from the start of one occurrence to the start of the next.
+    /// The time from the start of one occurrence to the start of the next. It must be longer than the fault lasts.
     pub every: Span,
-    /// The number of occurrences, including the first.
+    /// The number of occurrences, including the first, from 1 to 1,000.
+    #[cfg_attr(test, schemars(range(min = 1, max = 1_000)))]
     pub count: u32,
 }
 
 /// The part of the system that carries out a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Place {
-    /// The node itself, on an order from the master, which runs the experiment.
+    /// The node itself carries it out. This works on every backend, and without root.
     #[default]
     Node,
-    /// The reflector, a component outside the nodes through which all their datagrams pass.
+    /// The reflector carries it out, a component outside the nodes. The packets of all settings then pass through it.
+    /// It needs root and one machine, and the backend `local` does not have it. The simulator applies the same models
+    /// itself.
     Network,
 }
 
@@ -158,6 +174,7 @@ impl std::str::FromStr for Place {
 
 /// The kind of packets between nodes to which the reflector applies faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Judge {
     /// Only UDP datagrams. Other packets pass unchanged, and are counted.

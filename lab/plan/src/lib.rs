@@ -1,7 +1,7 @@
 //! Defines plans, the descriptions of experiments that `gossip-master` runs on real nodes and `gossip-sim` simulates.
 //!
 //! A plan is a TOML file. Unknown keys are refused and every value is checked. An error names the file, the line, the
-//! value, and what would be valid.
+//! value, and what would be valid. docs/lab/plans.md explains plans, and docs/reference/plans.md lists their keys.
 
 #![forbid(unsafe_code)]
 
@@ -23,6 +23,8 @@ mod published;
 pub mod retired;
 mod runs;
 pub mod schedule;
+#[cfg(test)]
+mod schema;
 mod settings;
 pub mod sheet;
 pub mod stored;
@@ -123,12 +125,16 @@ pub struct Plan {
 /// The recordings that real nodes make in addition to the log. The simulator ignores these keys, because it can repeat
 /// a run exactly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct Recording {
-    /// Whether to record all inputs and outputs of each node, for `gossip-sim inputs`. They are stored in
-    /// `inputs/<node>.<life>.rec` in the result folder.
+    /// If true, each node records its inputs and the checksums of its outputs, for `gossip-sim inputs`. They are stored
+    /// as `inputs/NODE.LIFE.rec` in the result's folder. The flag `--record-inputs` does the same. The default is
+    /// false.
     pub inputs: bool,
-    /// The maximum size of the recording of one life of a node (from one start to its exit), in MiB.
+    /// The largest recording of one life of a node, from its start to its exit, in MiB. It is at least 1, and the
+    /// default is 64.
+    #[cfg_attr(test, schemars(range(min = 1)))]
     pub inputs_max_mib: u32,
 }
 
@@ -138,22 +144,26 @@ impl Default for Recording {
     }
 }
 
-/// Sizes of the cluster, and how it forms.
+/// The sizes of the cluster, and how it forms.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Numbers of nodes. Each size is run in turn, from the smallest to the largest.
+    /// The numbers of nodes, such as `[8, 16]`. Each is 2 to 4,096, or up to 1,000,000 in the simulator. The sizes run
+    /// from the smallest to the largest, and all settings run at one size before the next begins.
+    #[cfg_attr(test, schemars(length(min = 1), inner(range(min = 2, max = SIM_SIZE_MAX))))]
     pub sizes: Vec<u32>,
-    /// Time limit until every node sees every node.
+    /// The time within which every node must see every other node. It must be above 0, and the default is 60 s.
     #[serde(default = "default_convergence_limit")]
     pub convergence_limit: Span,
-    /// The way in which the nodes join before the first event.
+    /// The way in which the nodes join before the first event. The default is `"joined"`.
     #[serde(default, skip_serializing_if = "Start::is_joined")]
     pub start: Start,
 }
 
 /// The way in which the nodes of a cluster join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Start {
     /// Each node joins through up to three earlier ones.
@@ -162,8 +172,8 @@ pub enum Start {
     /// All nodes start first, and then they all join through the first node at the same moment. This puts the greatest
     /// load on the join protocol.
     Burst,
-    /// All nodes know each other from the start. This is meant for simulated clusters that would take too long to join,
-    /// or whose joining does not matter.
+    /// All nodes know each other from the start. Only the simulator can do this. It suits clusters that would take too
+    /// long to join, or whose joining does not matter.
     Preloaded,
 }
 
@@ -173,26 +183,34 @@ impl Start {
     }
 }
 
-/// The workload of a run: events, each of which starts at a node that is drawn from the seed. By default each event
-/// waits until the previous one has finished.
+/// The events of a run. Each starts at a random moment of the gossip round, and by default waits until the previous one
+/// has finished.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct Events {
-    /// Number of events per run.
+    /// The number of events in each run, from 1 to 100,000. The report's band from 10 to 90 % needs at least 20, which
+    /// is the default.
+    #[cfg_attr(test, schemars(range(min = 1, max = EVENTS_MAX)))]
     pub count: u32,
-    /// Length of each payload, bytes.
+    /// The length of each event's payload in bytes. It must fit into one datagram, which holds about 1 kB by default.
+    /// Among programs, only clocked ones get it. The default is 64.
     pub payload_bytes: u32,
-    /// The time after an event's start during which the master collects no records from the nodes, so that this traffic
-    /// does not disturb the spread. Faults that are due in this time are still ordered.
+    /// The time after an event's start in which the laboratory collects no records, so that it does not disturb the
+    /// spread. Faults that are due are still ordered. Choose it long enough for an event to spread: about 1 s for 64
+    /// nodes without faults. It is at most `limit`, and the default is 1.5 s.
     pub quiet: Span,
-    /// Time limit for an event to reach the last living node.
+    /// The time from its start within which an event must reach the last live node. A run also waits this long for the
+    /// news of a leave. It must be above 0, and the default is 30 s.
     pub limit: Span,
-    /// If given, events do not wait for each other. Time is divided into intervals of this length, and one event
-    /// starts at a random moment of each, drawn from the seed. `quiet` then follows the last start.
+    /// With this key, events do not wait for each other. One starts at a random moment of each interval of this length,
+    /// and `quiet` follows the last start. It must be above 0.
     pub every: Option<Span>,
-    /// The time before a run's first event in which the idle traffic is measured.
+    /// The time before a run's first event in which the idle traffic is measured. `"0s"` omits that. The default is 5
+    /// s.
     pub idle: Span,
-    /// The node that starts all events, instead of nodes that are drawn.
+    /// The node that starts all events, such as `"n001"`, even while it sleeps or is cut off. It must exist at every
+    /// size. By default, the seed chooses a live node for each event.
     pub origin: Option<String>,
 }
 

@@ -13,6 +13,8 @@ mod pairs;
 mod paths;
 mod rows;
 mod scale;
+#[cfg(test)]
+mod schema;
 mod sites;
 mod source;
 
@@ -46,28 +48,34 @@ const REGION_PAIRS_MAX: usize = 8 * REGIONS_MAX * REGIONS_MAX;
 /// The maximum of `time_per_byte`. At this value a full datagram already takes more than a second.
 const TIME_PER_BYTE_MAX: Duration = Duration::from_millis(1);
 
-/// The network between any two nodes.
+/// The network between any two nodes. A real node emulates it for the datagrams that it sends, and the time of the real
+/// network is added.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct Network {
-    /// One-way time of a datagram.
+    /// The one-way time of a datagram. The default is 1 ms.
     pub latency: Latency,
-    /// Probability that a datagram is lost.
+    /// The probability that a datagram is lost. The default is 0.
     #[serde(skip_serializing_if = "is_default")]
     pub loss: Probability,
-    /// Probability that a datagram is duplicated. Each copy has its own latency.
+    /// The probability that a datagram arrives twice. Each copy has its own latency. The default is 0.
     #[serde(skip_serializing_if = "is_default")]
     pub duplicate: Probability,
-    /// Upper end of a uniform extra delay, which lets later datagrams overtake earlier ones.
+    /// The upper end of a uniform extra delay, which lets later datagrams overtake earlier ones. The default is 0 s.
     #[serde(skip_serializing_if = "is_default")]
     pub reorder: Span,
-    /// Longest datagram that is delivered, bytes.
+    /// The length in bytes above which a datagram is dropped, from 1 to 65,535. By default there is no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(range(min = 1)))]
     pub mtu: Option<u16>,
-    /// Largest error of a node's clock rate, in parts per million. The error of each node is drawn uniformly.
+    /// The largest error of a node's clock rate, in parts per million, up to 100,000. The error of each node is drawn
+    /// uniformly. The default is 0.
     #[serde(skip_serializing_if = "is_default")]
+    #[cfg_attr(test, schemars(range(max = 100_000)))]
     pub drift_ppm: u32,
-    /// The time that each byte adds to the latency of a datagram.
+    /// The time that each byte adds to the latency of a datagram, such as `"8ns"` at 1 Gbit/s. Datagrams do not wait
+    /// for each other. It is at most 1 ms, and the default is 0 s.
     #[serde(skip_serializing_if = "is_default")]
     pub time_per_byte: Span,
 }
@@ -76,8 +84,9 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A distribution of one-way times. A single time such as `"1ms"` is a constant.
+/// A latency is a constant time such as `"1ms"`, or a table with a distribution of one-way times.
 #[derive(Debug, Clone, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(with = "schema::LatencyForm"))]
 #[serde(rename_all = "snake_case")]
 pub enum Latency {
     /// The same time for all datagrams.
@@ -105,35 +114,42 @@ impl Default for Latency {
     }
 }
 
-/// See [`Latency::Uniform`].
+/// A uniform distribution of times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Uniform {
-    /// Shortest time.
+    /// The shortest time.
     pub min: Span,
-    /// Longest time.
+    /// The longest time. It is at least `min`.
     pub max: Span,
 }
 
-/// See [`Latency::Lognormal`]: floor + median·exp(sigma·z), z standard normal.
+/// A log-normal distribution of times: `floor` + `median`·exp(`sigma`·z), where z is standard normal.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Lognormal {
-    /// Least time of every datagram.
+    /// The least time of every datagram. The default is 0 s.
     #[serde(default)]
     pub floor: Span,
-    /// Median of the time above the floor.
+    /// The median of the time above the floor.
     pub median: Span,
-    /// The width of the distribution. With 0.5, the 99th percentile is 3.2 times the median.
+    /// The width of the distribution, from 0 to 5. With 0.5, the 99th percentile is 3.2 times the median.
+    #[cfg_attr(test, schemars(range(min = 0, max = 5)))]
     pub sigma: f64,
 }
 
-/// See [`Latency::Regions`].
+/// The latencies between regions. The plan's `placement` says which nodes are in which.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Regions {
-    /// `between[from][to]`: latency from one region to another.
+    /// A square of latencies with 1 to 1,000 rows, such as `[["1ms", "40ms"], ["60ms", "1ms"]]`. The row is the region
+    /// of the sender, and the column that of the receiver. An entry may be a distribution, but has no regions of its
+    /// own.
     #[serde(with = "rows")]
+    #[cfg_attr(test, schemars(with = "Vec<Vec<Latency>>", length(min = 1, max = REGIONS_MAX)))]
     pub between: Vec<Vec<Latency>>,
 }
 

@@ -8,11 +8,14 @@ use super::network::Latency;
 use super::schedule::{sample, stream};
 use super::{Nodes, Plan, RunKey, Topology, node_index};
 
-/// The way in which nodes get their sites.
+/// The way in which nodes get their sites. Either way, they are spread evenly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Placement {
-    /// Each repetition draws its own placement, so that intervals include this variation.
+    /// Each repetition draws its own placement, so that intervals include this variation. A node that the plan names
+    /// keeps the site that it has with `"ordered"`. So do all nodes, if the topology comes from a file and the cluster
+    /// has one node for each site.
     #[default]
     Random,
     /// The first node is at the first site, the second at the second, and so on in turn.

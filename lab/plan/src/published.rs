@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use super::Plan;
 use crate::check::{PathStep, Violation, fail};
 
-/// A published result: a constant `value`, or a `formula`.
+/// A result of a paper, with either a `value` or a `formula`. The report opens with that measure, and says whether the
+/// published value lies in the measured 95 % interval.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PublishedResult {
     /// The paper, and the place in it.
@@ -17,13 +19,15 @@ pub struct PublishedResult {
     /// The value, in the unit of the measure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<f64>,
-    /// The formula, for a value that depends on the run.
+    /// The formula for a value that depends on the run, in place of `value`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub formula: Option<Formula>,
-    /// The setting to which the result applies, by its name in the plan's file. `None` means all settings.
+    /// The name of the setting to which the result applies, as the plan's file has it. By default it applies to all
+    /// settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setting: Option<String>,
-    /// For [`Measure::Redundancy`], the `type` of the program's messages that carry an event.
+    /// The `type` of a clocked program's messages that carry an event, such as `"gossip"`. The measure `"redundancy"`
+    /// needs it, and no other takes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<String>,
     /// A remark that the report prints, such as the reason for a difference.
@@ -33,6 +37,7 @@ pub struct PublishedResult {
 
 /// A quantity that a report can compare with a published result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
     /// The share of the nodes that an event reaches, from 0 to 1.
@@ -49,10 +54,12 @@ pub enum Measure {
 
 /// A published formula.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Formula {
-    /// exp(−exp(−c)) with c = k − ln N, where k is the swept value. For a large N, this is the probability that an
-    /// event reaches all N nodes if each node forwards it once to k random others.
+    /// The value is exp(−exp(−c)) with c = k − ln N. For a large N, this is the probability that an event reaches all N
+    /// nodes if each forwards it once to k random others. It needs the measure `"complete_events"`, and takes k from
+    /// the first key of `[sweep]`.
     FanoutThreshold,
 }
 

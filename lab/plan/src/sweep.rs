@@ -13,7 +13,7 @@ use super::check::{PathStep, Violation, fail};
 use super::{Action, Crash, Fault, Nodes, Plan, Setting, Topology, default_settings, round_for_display};
 
 /// The maximum number of values of one key.
-const VALUES_MAX: usize = 100;
+pub(super) const VALUES_MAX: usize = 100;
 
 /// The maximum number of pairs of values in a sweep of two keys.
 const PAIRS_MAX: usize = 1_000;

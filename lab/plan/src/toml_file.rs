@@ -2,6 +2,8 @@
 //!
 //! In the file, a fault has one key for each possible action, a setting lists only the keys of the protocol that it
 //! changes, and `[sweep]` is not expanded yet.
+//!
+//! The comments of these tables, and of the types in them, become the reference in docs/reference/plans.md.
 
 use std::collections::BTreeMap;
 
@@ -20,38 +22,81 @@ use super::{
     PublishedResult, Recording, Repeat, Setting, Topology, Traffic, default_seed, default_settings,
 };
 
-/// The whole file. [`Plan`] documents the keys.
+/// A plan describes an experiment of the laboratory. Each setting is run at each size of the cluster. Nodes are called
+/// `n001`, `n002` and so on, on every backend.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PlanFile {
+    /// The name of the plan, which is part of the name of the result's folder. It has 1 to 40 letters, digits, `-` and
+    /// `_`.
+    #[cfg_attr(test, schemars(pattern("^[A-Za-z0-9_-]{1,40}$")))]
     name: String,
+    /// The question that the experiment answers. It heads the report.
     #[serde(default)]
     question: String,
+    /// The seed of all random choices: the origins of events, the nodes that faults affect, and the losses and delays
+    /// on each link. All settings share these draws. On real nodes, it does not determine when a datagram is sent. The
+    /// default is 1.
     #[serde(default = "default_seed")]
     seed: u64,
+    /// The sizes of the cluster, and how it forms.
     cluster: Cluster,
+    /// The network between the nodes. Without it, real nodes use the real network as it is, and the simulator assumes a
+    /// latency of 1 ms.
     network: Option<Network>,
+    /// The way in which nodes get their sites, in a network with sites or regions. The default is `"random"`.
     #[serde(default)]
     placement: Placement,
+    /// The settings of Hearsay's protocol. The default is the preset `lan`.
     #[serde(default)]
     protocol: Protocol,
+    /// The events that the nodes broadcast in each run.
     #[serde(default)]
     events: Events,
+    /// A command that each node starts beside its agent, such as `["python3", "worker.py"]`. It runs in the folder of
+    /// the plan, and finds the socket of the agent's API in the variable `HEARSAY_API`, and the node's name in
+    /// `LAB_NODE`. If it fails, the run is aborted. It needs real nodes, on Docker also `image`, and cannot be combined
+    /// with `program`.
     #[serde(default)]
     application: Vec<String>,
+    /// The recordings that real nodes make in addition to the log.
     #[serde(default)]
     record: Recording,
+    /// The variants to compare, each in a section `[[setting]]`. Without any, there is one setting without faults.
     #[serde(rename = "setting")]
+    #[cfg_attr(test, schemars(length(min = 1)))]
     settings: Option<Vec<SettingTable>>,
+    /// The number of clusters for each size and setting, from 1 to 10,000. A confidence interval needs three. The first
+    /// has the plan's seed, and the others have seeds derived from it, so raising the number changes no earlier run. A
+    /// plan with repetitions has at most 100,000 runs. The default is 1.
+    #[cfg_attr(test, schemars(range(min = 1, max = 10_000)))]
     repeat: Option<u32>,
+    /// The place of every fault that states none. The default is `"node"`. In a plan with an `application` and a fault
+    /// of the links it is `"network"`, because a node cannot impair the sockets that the application opens itself.
     place: Option<Place>,
+    /// The Docker image that can run the plan's `program` or `application`, such as `"python:3-slim"`. The laboratory
+    /// adds the node to it, and replaces its entry point. The plan's folder is mounted read-only at `/plan`, and only
+    /// `/tmp` is writable. Other backends ignore this key.
     image: Option<String>,
+    /// The command of a node for Maelstrom's broadcast workload, which runs instead of Hearsay, such as `["python3",
+    /// "flood.py"]`. It runs in the folder of the plan, so write `./node` for a file there. The simulator runs only
+    /// clocked programs, and Docker needs `image`.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     program: Option<Vec<String>>,
+    /// The neighbours that each node of a program is told about. A node can still send to every other node. Hearsay's
+    /// nodes take only a file whose edges have delays or losses. The default is `"total"`.
     topology: Option<Topology>,
+    /// Requests and responses between Hearsay's nodes, as an application would send them. By default there are none.
     traffic: Option<Traffic>,
+    /// One or two keys, each with a list of values. Every setting is run once for each value, or each pair of values.
+    #[cfg_attr(test, schemars(with = "Option<crate::schema::Sweep>"))]
     sweep: Option<BTreeMap<Spanned<String>, Vec<Value>>>,
+    /// The packets to which faults in the network apply. ARP, ICMP other than `ping`, and the connections of the
+    /// laboratory itself always pass. A fault at a node affects only UDP. The default is `"ip"`.
     #[serde(default)]
     judge: Judge,
+    /// Results of papers that the report shows beside the measured ones, each in a section `[[published]]`.
     #[serde(default)]
     published: Vec<PublishedResult>,
 }
@@ -134,19 +179,33 @@ impl PlanFile {
     }
 }
 
-/// A table `[[setting]]`.
+/// A setting is one variant of the experiment: its faults, and the values of the plan that it replaces.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Setting"))]
 #[serde(deny_unknown_fields, expecting = "a setting")]
 struct SettingTable {
+    /// The name of the setting in plots and tables. It has 1 to 40 printable characters, and differs from the names of
+    /// the other settings.
+    #[cfg_attr(test, schemars(length(min = 1, max = 40)))]
     name: String,
+    /// The faults, each in a section `[[setting.fault]]`. By default there are none.
     #[serde(default, rename = "fault")]
     faults: Vec<FaultTable>,
+    /// The network of this setting, which replaces the plan's as a whole.
     network: Option<Network>,
+    /// The sizes at which this setting is run. Each must be among those of `[cluster]`. The default is all of them.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     sizes: Option<Vec<u32>>,
+    /// Keys that replace those of the plan's `[protocol]`. With this table, the setting runs Hearsay even if the plan
+    /// has a `program`.
     protocol: Option<Protocol>,
+    /// The command that replaces the plan's `program`. An empty list runs Hearsay.
     program: Option<Vec<String>>,
+    /// The topology that replaces the plan's.
     topology: Option<Topology>,
+    /// The traffic that replaces the plan's. `{ rate = 0 }` means none.
     traffic: Option<Traffic>,
+    /// The node that starts all events of this setting, in place of `origin` in `[events]`.
     origin: Option<String>,
     /// True if the file states the preset of `protocol`.
     #[serde(skip)]
@@ -187,26 +246,54 @@ impl SettingTable {
     }
 }
 
-/// A table `[[setting.fault]]`.
+/// A fault has exactly one action: `loss`, `delay`, `bandwidth`, `drop_next`, `sleep`, `pause`, `partition`, `leave`,
+/// `crash` or `churn`. Its other keys say when and where it applies.
+///
+/// A sleep, a pause, a leave, a crash and a partition without `peers` are outages. The outages of one node must not
+/// overlap, and at least two nodes must have none.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Fault"))]
 #[serde(deny_unknown_fields, expecting = "a fault")]
 struct FaultTable {
+    /// Datagrams are lost.
     loss: Option<LossTable>,
+    /// Datagrams are delayed. A delay that varies also reorders them.
     delay: Option<DelayTable>,
+    /// The node's datagrams in one direction share a link of limited rate. To limit both directions, use two faults.
     bandwidth: Option<BandwidthTable>,
+    /// The next datagrams are dropped.
     drop_next: Option<DropNext>,
+    /// The node sends and receives nothing, but its process keeps running. It is declared dead if it sleeps for longer
+    /// than a suspicion lasts. Under the preset `lan`, 3 s are safe.
     sleep: Option<Sleep>,
+    /// The node stops, as in a long garbage collection. Up to 277 datagrams wait for it, and later ones are lost. A
+    /// real program is stopped with SIGSTOP. A pause is always at the node, and cannot affect the plan's `origin` or a
+    /// setting with `traffic`.
     pause: Option<Sleep>,
+    /// The nodes are cut off from all others, or only from their `peers`.
     partition: Option<Partition>,
+    /// The node leaves gracefully and exits. Write `leave = {}`. A `program` cannot leave.
     leave: Option<LeaveTable>,
+    /// The node ends without a goodbye. With `crash = {}` it does not return in this run.
     crash: Option<Crash>,
+    /// Nodes join, leave and crash at random. Only the simulator can do this. It cannot be combined with `nodes`,
+    /// `program` or `traffic`.
     churn: Option<Churn>,
+    /// The nodes that the fault affects. It skips those that are down when it begins. The default is `"all"`, which an
+    /// outage cannot have.
     #[serde(default)]
     nodes: Nodes,
+    /// The time from the start of the run's first event until the fault begins. The default is 0 s.
     #[serde(default)]
     at: Span,
+    /// Restricts the fault to the links between its `nodes` and these peers, in the fault's direction. Write `{ named =
+    /// ["n002"] }` or `{ random = 2 }`. A sleep, a pause, a leave, a crash and churn cannot have peers. By default, all
+    /// links are affected.
     peers: Option<Nodes>,
+    /// Repeats the fault at the same nodes. Only `drop_next` and a fault with a `duration` or a `restart` can repeat.
+    /// By default it happens once.
     repeat: Option<Repeat>,
+    /// The part of the system that carries out the fault. The default is the plan's `place`.
     place: Option<Place>,
 }
 
@@ -263,13 +350,22 @@ impl FaultTable {
     }
 }
 
+/// A loss of datagrams.
 #[derive(Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Loss"))]
 #[serde(deny_unknown_fields, expecting = "{ probability = 0.1 }")]
 struct LossTable {
+    /// The share of the datagrams that are lost. Without `burst`, each is lost independently of all others.
     probability: Probability,
+    /// The direction of the affected datagrams. The default is `"out"`.
     #[serde(default)]
     direction: Direction,
+    /// The mean number of datagrams that are lost in a row, from 1 to a million. With the probability p, it must be at
+    /// least p / (1 − p). Bursts follow Gilbert's model, and each affects all links of the node. By default there are
+    /// no bursts.
+    #[cfg_attr(test, schemars(with = "Option<f64>", range(min = 1, max = 1_000_000)))]
     burst: Option<Burst>,
+    /// The time after which the fault ends. By default it lasts until the end of the run.
     duration: Option<Span>,
 }
 
@@ -280,26 +376,39 @@ impl LossTable {
     }
 }
 
+/// A delay of datagrams, which is drawn for each of them.
 #[derive(Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Delay"))]
 #[serde(deny_unknown_fields, expecting = "{ mean = \"20ms\" }")]
 struct DelayTable {
+    /// The mean one-way delay.
     mean: Span,
+    /// The spread of a `"uniform"` or `"normal"` distribution. The default is 0 s.
     #[serde(default)]
     jitter: Span,
+    /// The distribution of the delays. The default is `"fixed"`.
     #[serde(default)]
     distribution: Distribution,
+    /// The direction of the affected datagrams. The default is `"out"`.
     #[serde(default)]
     direction: Direction,
+    /// The time after which the fault ends. By default it lasts until the end of the run.
     duration: Option<Span>,
 }
 
+/// The distribution of a delay around its mean.
 #[derive(Clone, Copy, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 enum Distribution {
+    /// The delay is always the mean. It takes no `jitter`.
     #[default]
     Fixed,
+    /// The delay is uniform between `mean` − `jitter` and `mean` + `jitter`. The jitter is at most the mean.
     Uniform,
+    /// The delay is normal, with `jitter` as its standard deviation. Negative delays become zero.
     Normal,
+    /// The delay is exponential, as in Maelstrom. It takes no `jitter`.
     Exponential,
 }
 
@@ -321,14 +430,20 @@ impl DelayTable {
     }
 }
 
+/// A link of limited rate. A datagram waits for those in front of it, and the time of a `delay` is added on top.
 #[derive(Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Bandwidth"))]
 #[serde(deny_unknown_fields, expecting = "{ rate = \"10Mbit/s\" }")]
 struct BandwidthTable {
+    /// The rate of the link. A datagram counts with its IPv4 and UDP headers, which have 28 bytes.
     rate: Rate,
+    /// The most datagrams that wait for the link, up to 65,535. Further ones are dropped. The default is 1,000.
     #[serde(default = "Bandwidth::default_queue")]
     queue: u16,
+    /// The direction of the affected datagrams. The default is `"out"`.
     #[serde(default)]
     direction: Direction,
+    /// The time after which the fault ends. By default it lasts until the end of the run.
     duration: Option<Span>,
 }
 
@@ -339,6 +454,8 @@ impl BandwidthTable {
     }
 }
 
+/// A leave has no keys.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Leave"))]
 #[serde(deny_unknown_fields, expecting = "{}: a leave has no parameters")]
 struct LeaveTable {}

@@ -24,23 +24,30 @@ const REQUEST_BYTE: u8 = 1;
 /// The byte that fills a response.
 const RESPONSE_BYTE: u8 = 2;
 
-/// The application traffic of a plan. Each node sends requests as a Poisson process, and responds to the requests of
-/// other nodes at once.
+/// The messages of an imitated application, on which Hearsay piggybacks its news. Each node sends requests as a Poisson
+/// process, and responds to those of others at once. The traffic begins when the cluster has formed, so it counts as
+/// idle traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Traffic {
-    /// Mean number of requests per node and second.
+    /// The mean number of requests per node and second, from 0.001 to 1,000. 0 switches the traffic off.
+    #[cfg_attr(test, schemars(range(min = 0, max = RATE_MAX)))]
     pub rate: f64,
-    /// The nodes that receive the requests.
+    /// The nodes that receive the requests. The default is `"uniform"`.
     #[serde(default)]
     pub partners: Partners,
-    /// Length of a request, bytes.
+    /// The length of a request in bytes. It is at least 1, and must fit into one datagram. The default is 64.
     #[serde(default = "default_bytes")]
+    #[cfg_attr(test, schemars(range(min = 1)))]
     pub request_bytes: u16,
-    /// Length of a response, bytes.
+    /// The length of a response in bytes. It is at least 1, and must fit into one datagram. The default is 64.
     #[serde(default = "default_bytes")]
+    #[cfg_attr(test, schemars(range(min = 1)))]
     pub response_bytes: u16,
-    /// True if news travels only on these messages: see [`Traffic::config`].
+    /// If true, news travels only on these messages once the cluster has formed. Gossip rounds and probes slow down to
+    /// one a day, and anti-entropy is off, so the plan cannot have a crash. Every message carries as many events as
+    /// fit, until they reach their `event_lifetime`. The default is false.
     #[serde(default)]
     pub exclusive: bool,
 }
@@ -49,8 +56,9 @@ fn default_bytes() -> u16 {
     64
 }
 
-/// Distribution of the receivers of requests.
+/// The distribution of the receivers of requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Partners {
     /// All other nodes are equally likely.

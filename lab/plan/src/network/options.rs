@@ -45,6 +45,7 @@ pub(super) struct FileOptions {
 
 /// A reference to a column or a site, by number or by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(untagged, expecting = "expected a name in quotes, or a whole number")]
 pub(crate) enum NameOrNumber {
     Number(usize),
@@ -53,6 +54,7 @@ pub(crate) enum NameOrNumber {
 
 /// The sites of the file that the plan uses.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(
     untagged,
     expecting = "sites: expected a number such as 100, or names such as [\"Dallas\", \"London\"]"
@@ -66,24 +68,27 @@ pub(super) enum SiteSelection {
 
 /// The treatment of two sites that have no time in either direction.
 #[derive(Debug, Clone, Copy, PartialEq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(expecting = "gaps: expected \"detour\", \"median\", \"drop\", or a one-way time such as \"80ms\"")]
 #[serde(untagged)]
 pub(super) enum GapPolicy {
-    /// A rule that derives the time or removes a site.
+    /// A rule derives the time or removes a site.
     Rule(GapRule),
-    /// A fixed one-way time.
+    /// The pair gets this one-way time.
     Time(Span),
 }
 
-/// A rule for pairs of sites without a time. See [`GapPolicy`].
+/// A rule for pairs of sites without a time.
 #[derive(Debug, Clone, Copy, PartialEq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub(super) enum GapRule {
-    /// The shortest time through one other site.
+    /// The pair gets the shortest time through one other site.
     Detour,
-    /// The median of the times between sites.
+    /// The pair gets the median of the times between sites.
     Median,
-    /// The site with the most missing times is removed, repeatedly, until no time is missing.
+    /// The site with the most missing times is removed, repeatedly, until no time is missing. Of a graph, the largest
+    /// connected part stays.
     Drop,
 }
 

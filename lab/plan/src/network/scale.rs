@@ -14,6 +14,7 @@ const BLANK_CELLS: [&str; 9] = ["", "-", "--", "–", "—", "x", "n/a", "na", "
 
 /// The unit of the numbers in a file that carry no unit themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("enum" = ["ns", "us", "µs", "μs", "ms", "s"])))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum TimeUnit {
     Ns,

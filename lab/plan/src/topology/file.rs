@@ -19,29 +19,40 @@ const EDGES_MAX: usize = 50_000;
 const ATTRIBUTE_ADVICE: &str = ". To use one, name it beside the file's name, as in delay = \"NAME\", unit = \"ms\" or \
                                 loss = \"NAME\"";
 
-/// See [`Topology::File`](super::Topology::File).
+/// A graph in a file. Every edge works in both directions. Its own delay and loss replace those of the network on that
+/// link, and nodes that are no neighbours take the path with the least delay. If only some edges have a delay, the plan
+/// needs a `[network]` for the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct EdgeFile {
-    /// Name of the file, beside the plan.
+    /// The path of the file, from the plan's folder. It has GML, GraphML or a list of edges, with at most 50,000 edges.
+    /// The largest cluster must contain all of its nodes. A smaller one gets the edges among its own nodes, which must
+    /// connect it.
     pub file: String,
     /// The edges as pairs of node indices. They are filled in when the plan is loaded.
     #[serde(default)]
+    #[cfg_attr(test, schemars(skip))]
     pub edges: Vec<(u32, u32)>,
-    /// The attribute that holds the delays.
+    /// The attribute with the delays, by name or by the number of its column. `"coordinates"` takes the time of light
+    /// in a fibre between the nodes, and `false` takes no delays. The default is an attribute with `latency`, `delay`
+    /// or `rtt` in its name, or else the `weight` or a third column without a name, if it has a unit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     delay: Option<AttributeChoice>,
-    /// The attribute that holds the losses.
+    /// The attribute with the losses, by name or by the number of its column, or `false` for none. A loss is 0 to 1, or
+    /// a percentage if the value or the name has `%`. The default is an attribute with `loss` in its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     loss: Option<AttributeChoice>,
-    /// The unit of the delays that state none.
+    /// The unit of the delays that have none. By default, the file must state it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     unit: Option<TimeUnit>,
-    /// True if the delays are round trips, which are halved.
+    /// If true, the delays are round trips, and are halved. By default they are one-way, unless the attribute's name
+    /// says otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     round_trip: Option<bool>,
     /// The edges that have a delay or a loss. They are filled in when the plan is loaded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(skip))]
     properties: Vec<EdgeProperties>,
     #[serde(skip)]
     warnings: FileWarnings,
@@ -66,13 +77,15 @@ impl Eq for EdgeProperties {}
 
 /// The value of the keys `delay` and `loss`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(
     untagged,
     expecting = "delay and loss: expected the name of an attribute in quotes, the number of a column, or false"
 )]
 enum AttributeChoice {
-    /// True recognises the attribute by its name, and false uses none.
+    /// With `true` the attribute is recognised by its name, and with `false` none is used.
     Enabled(bool),
+    /// The name of the attribute, or the number of its column.
     Attribute(NameOrNumber),
 }
 

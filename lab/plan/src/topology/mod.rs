@@ -26,6 +26,7 @@ const EXPECTED: &str = "\"total\", \"grid\", \"line\", \"tree\", \"tree3\", \"tr
 
 /// An undirected graph on the nodes of a cluster of any size.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Topology {
     /// Every node is a neighbour of every other node.
@@ -35,13 +36,13 @@ pub enum Topology {
     Grid,
     /// The neighbours of a node are the previous node and the next node.
     Line,
-    /// A binary tree with the first node at its root. A plan may also call it `tree2`.
+    /// A binary tree with the first node at its root. `"tree2"` means the same.
     Tree,
     /// A tree in which a node has up to three children. It is filled level by level, from the first node at its root.
     Tree3,
     /// A tree in which a node has up to four children.
     Tree4,
-    /// The edges of a file.
+    /// The edges come from a file.
     #[serde(untagged)]
     File(EdgeFile),
     /// A connected random graph in which all nodes have the same number of neighbours.

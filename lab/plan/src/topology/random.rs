@@ -26,15 +26,18 @@ const EDGES_MAX: u64 = 10_000_000;
 /// The number of times that each chord tries an exchange. It takes part in as many again as the partner of others.
 const EXCHANGES_PER_CHORD: usize = 4;
 
-/// See [`Topology::Random`].
+/// A connected random graph in which all nodes have the same number of neighbours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RandomGraph {
-    /// The number of neighbours of each node, at least 2. In a cluster that is too small for it, all nodes are
-    /// neighbours. If both this number and the cluster's size are odd, one node has one neighbour fewer.
+    /// The number of neighbours of each node, from 2 to 1,000. The graph may have ten million edges. In a cluster that
+    /// is too small, all nodes are neighbours. If both this number and the cluster's size are odd, one node has one
+    /// neighbour fewer.
     #[serde(rename = "random")]
+    #[cfg_attr(test, schemars(range(min = 2, max = DEGREE_MAX)))]
     pub degree: u32,
-    /// Determines the graph, together with the cluster's size. Without it, each repetition has a graph of its own.
+    /// The seed that gives all clusters of one size the same graph. By default, each repetition draws its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
 }
