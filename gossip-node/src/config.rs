@@ -31,14 +31,29 @@ pub struct Key {
     pub about: &'static str,
 }
 
+/// Returns the part of `text` before the first empty one of the `lines` that it consists of.
+const fn first_paragraph(text: &'static str, mut lines: &[&str]) -> &'static str {
+    let mut length = 0;
+    while let [line, rest @ ..] = lines
+        && !line.is_empty()
+    {
+        length += line.len();
+        lines = rest;
+    }
+    text.split_at(length).0.trim_ascii()
+}
+
 /// Generates three things from one list of fields: the `Config` struct, `Config::KEYS` with each field's doc comment as
 /// its description, and `Config::differences`.
+///
+/// The description is only the first paragraph, which a program's help shows. The reference of the settings has all.
 ///
 /// `=> "path"` after a field's type names a custom function that deserialises the field.
 macro_rules! keys {
     ($($(#[doc = $about:literal])+ $name:ident: $type:ty $(=> $read:literal)?,)+) => {
         /// The configuration of an agent. Every value is optional. In a file the keys are the names of the fields.
         #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         #[serde(default, deny_unknown_fields)]
         #[non_exhaustive]
         pub struct Config {
@@ -51,7 +66,7 @@ macro_rules! keys {
         impl Config {
             /// All keys with their descriptions, for flags and documentation.
             pub const KEYS: &'static [Key] =
-                &[$(Key { name: stringify!($name), about: concat!($($about),+).trim_ascii() }),+];
+                &[$(Key { name: stringify!($name), about: first_paragraph(concat!($($about),+), &[$($about),+]) }),+];
 
             /// Returns the names of the keys whose values differ.
             pub(crate) fn differences(&self, other: &Self) -> Vec<&'static str> {
@@ -63,66 +78,129 @@ macro_rules! keys {
 }
 
 keys! {
-    /// Name by which others find this agent, 1 to 63 bytes. Without one they see its address.
+    /// The name by which others find this agent, 1 to 63 bytes. Without one they see its address.
+    ///
+    /// `hearsay agent` takes the name of the machine by default. A member is identified by its address, so a call by
+    /// name fails while two live members have that name.
     name: Option<String>,
-    /// Address to listen at: an IP address, interface, subnet or host name, with or without :PORT, or only :PORT.
+    /// The address to listen at: an IP address, interface, subnet or host name, with or without :PORT, or only :PORT.
     /// Default: port 7400 at the address from which the first seed is reached, or else the default route. An agent
     /// without seeds, keys, TLS and open stays on 127.0.0.1:7399.
+    ///
+    /// Examples are `10.0.0.1`, `eth0:7946`, `10.0.0.0/8` and `[fd00::/64]:7946`. With `0.0.0.0`, `[::]` or only a
+    /// port, the agent listens at all addresses, and advertises the default one. The members of a cluster all use IPv4
+    /// or all use IPv6. A change needs a restart.
     bind: Option<String>,
-    /// Address at which others reach this agent, if it is not the one to listen at, as behind a port mapping. It has
-    /// the forms of bind. Without a port it has the bound one.
+    /// The address at which others reach this agent, if it is not the one to listen at, as behind a port mapping. It
+    /// has the forms of bind. Without a port it has the bound one.
+    ///
+    /// It cannot be `0.0.0.0` or `[::]`. If it is one of the machine's own addresses, an agent without `bind` listens
+    /// there. A change needs a restart.
     advertise: Option<String>,
-    /// Members to join through, separated by commas: HOST, HOST:PORT or dnssrv+NAME. Without a port, 7400 and the bound
-    /// port are tried. All hosts can have the same list.
+    /// The members to join through, separated by commas: HOST, HOST:PORT or dnssrv+NAME. Without a port, 7400 and the
+    /// bound port are tried. All hosts can have the same list.
+    ///
+    /// In a file, write a list. The agent resolves the names again after pauses of up to 30 s, even when it has
+    /// members, and calls at most 64 addresses. A reload keeps the seeds that were added at run time.
     join: Vec<String>,
-    /// Tags that all members see, as in rack=7,zone=b.
+    /// The tags that all members see, as in rack=7,zone=b.
+    ///
+    /// In a file, write a table, whose values may have commas. All tags together have at most 512 bytes, of which each
+    /// takes two more than its name and value. A reload changes only the tags that have changed in the file.
     tags: Tags,
-    /// File with the keys that seal datagrams. Each line has an id (0 to 255) and 64 hexadecimal digits. The first key
-    /// seals, all of them open. Serf's JSON list of keys works too. The file belongs to the user of the agent and is
-    /// private, or to root and may be readable by a group.
+    /// The file with the keys that seal datagrams. Each line has an id (0 to 255) and 64 hexadecimal digits. The first
+    /// key seals, all of them open. Serf's JSON list of keys works too. The file belongs to the user of the agent and
+    /// is private, or to root and may be readable by a group.
+    ///
+    /// `hearsay keygen` prints such a line, and a reload reads the file again. On a read-only mount, root's file may be
+    /// readable by everybody, with a warning. An agent that cannot read the file does not start. Give each cluster a
+    /// key of its own.
     keyring: Option<PathBuf>,
     /// If true, the agent may run beyond loopback without keys or TLS. Anybody who reaches it can then join, read all
     /// state and trigger handlers. Default: false.
     open: bool,
-    /// Name of the network. Agents of different networks ignore each other.
+    /// The name of the network. Agents of different networks ignore each other.
+    ///
+    /// By default there is none. A change needs a restart.
     network: Option<String>,
-    /// Settings of the protocol: a preset (lan, wan, local) and the values that differ from it.
+    /// The settings of the protocol: a preset (lan, wan, local) and the values that differ from it.
+    ///
+    /// In a file, write the name of a preset, or a table. The default is `lan`.
     protocol: Protocol,
-    /// Folder for what a restarted agent needs to find the others again without seeds. It serves one agent.
+    /// The folder for what a restarted agent needs to find the others again without seeds. It serves one agent.
+    ///
+    /// The agent does not start if it cannot write the folder, or if another agent uses it. It renames a snapshot that
+    /// it cannot read to `snapshot.unreadable-N`, and joins through its seeds. By default nothing is stored, but the
+    /// Debian package uses `/var/lib/hearsay/agent`. A change needs a restart.
     data: Option<PathBuf>,
-    /// Seed of the protocol's random numbers, for experiments. Default: drawn at the start.
+    /// The seed of the protocol's random numbers, for experiments. Default: drawn at the start.
+    ///
+    /// A change needs a restart.
     seed: Option<u64>,
-    /// Keys and values that this agent has before it meets any member, as in service/web=10.0.0.1:80.
+    /// The keys and values that this agent has before it meets any member, as in service/web=10.0.0.1:80.
+    ///
+    /// In a file, write a table. The flag replaces that table as a whole. A key has 1 to 255 bytes without control
+    /// characters, and an agent has at most 10,000 keys. A change needs a restart.
     initial_state: BTreeMap<String, String>,
     /// If true, the state of a member that is dead or has left stays readable until it is forgotten. Default: false.
+    ///
+    /// Lists mark such entries as `departed`, and they count towards `state_memory`. They are dropped after
+    /// `tombstone_lifetime`, or when a new process takes the member's address. An agent that joins after the departure
+    /// does not get them. A change needs a restart.
     keep_departed_state: bool,
-    /// Most bytes of this agent's own state, keys and values. Default: 64KiB, at most 1MiB.
+    /// The most bytes of this agent's own state, keys and values. Default: 64KiB, at most 1MiB.
+    ///
+    /// A write beyond it is refused. A change needs a restart.
     state_max: Option<usize> => "size::deserialize",
-    /// Most memory for the state of all other members, in bytes. Default: 64MiB.
+    /// The most memory for the state of all other members, in bytes. Default: 64MiB.
+    ///
+    /// It counts keys and values, 192 bytes for each key, and 1 KiB for each member. Deleted keys can double a member's
+    /// share. At the limit, the agent first drops the state of dead members, and then leaves out that of a live one. A
+    /// change needs a restart.
     state_memory: Option<usize> => "size::deserialize",
     /// If true, the agent accepts long messages over TCP, at the port number at which it gossips. Default: false.
+    ///
+    /// Only the receiver of a long message needs it. A change needs a restart.
     long_messages: bool,
-    /// Name of the member that may begin the cluster. If no seed responds, that one counts as joined and synced after
-    /// 4.5 protocol periods. All hosts can have the same value.
+    /// The name of the member that may begin the cluster. If no seed responds, that one counts as joined and synced
+    /// after 4.5 protocol periods. All hosts can have the same value.
+    ///
+    /// This lets the first pod of a StatefulSet become ready. It also holds if all other members have left, but not
+    /// while the agent knows dead members. By default there is none. A change needs a restart.
     first_member: Option<String>,
     /// If true, the members in the snapshot count as seeds, even if this agent now has another address. The agent is
     /// then not ready until it has found a member. It needs data. Default: false.
+    ///
+    /// Without it, an agent at a new address sets the snapshot aside, so that a copy of a machine does not join the
+    /// original's cluster. With it, up to 32 members and seeds of the snapshot are called until one responds, and
+    /// recent events may be delivered a second time. To begin a new cluster instead, delete the snapshot. A change
+    /// needs a restart.
     join_from_snapshot: bool,
     /// If true, an agent that is alone moves to the address from which its seeds are reached, if they could not be
     /// resolved or reached when it chose its address. Default: false.
+    ///
+    /// It moves by restarting itself, which forgets the tags and seeds that were set at run time. A change needs a
+    /// restart.
     follow_seed_route: bool,
-    /// PEM file with this agent's certificate, followed by any intermediates. With it, the agent gossips over TCP with
-    /// mutual TLS in place of UDP, as all other members must. Changes to the three TLS files are noticed.
+    /// The PEM file with this agent's certificate, followed by any intermediates. With it, the agent gossips over TCP
+    /// with mutual TLS in place of UDP, as all other members must. Changes to the three TLS files are noticed.
+    ///
+    /// It needs `tls_key` and `tls_authorities`. A reload can change the three paths, but turning TLS on or off needs a
+    /// restart.
     tls_certificate: Option<PathBuf>,
-    /// PEM file with the private key of that certificate, without a passphrase.
+    /// The PEM file with the private key of this agent's certificate, without a passphrase.
     tls_key: Option<PathBuf>,
-    /// PEM file with the certificates of the authorities that issue the members' certificates.
+    /// The PEM file with the certificates of the authorities that issue the members' certificates.
     tls_authorities: Option<PathBuf>,
-    /// DNS name that the certificate of every member must have, or * to admit all certificates of the authorities.
+    /// The DNS name that the certificate of every member must have, or * to admit all certificates of the authorities.
     /// Default: hearsay.internal.
+    ///
+    /// A certificate has it in `subjectAltName`.
     tls_name: Option<String>,
-    /// Most TLS connections that are kept open in each direction. A larger cluster works, but needs more handshakes.
-    /// Default: 256.
+    /// The most TLS connections that are kept open in each direction. A larger cluster works, but needs more
+    /// handshakes. Default: 256.
+    ///
+    /// It is at least 2. At the limit, the connection that was used least recently closes. A change needs a restart.
     tls_connections: Option<usize>,
 }
 
@@ -275,7 +353,10 @@ mod tests {
             let mut config = Config::default();
             config.set(key.name, text).unwrap();
             assert_eq!(config.differences(&Config::default()), [key.name]);
-            assert!(key.about.ends_with('.'), "{key:?}");
+            assert!(
+                key.about.ends_with('.') && !key.about.contains("A change needs"),
+                "{key:?}"
+            );
         }
 
         let mut config = Config::default();

@@ -10,6 +10,8 @@ mod secret_file;
 mod serf;
 mod settings;
 mod settings_file;
+#[cfg(all(test, feature = "ssh"))]
+mod settings_schema;
 #[cfg(feature = "ssh")]
 mod ssh;
 

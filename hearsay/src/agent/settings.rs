@@ -108,6 +108,7 @@ pub(crate) struct Settings {
 
 /// The settings that this program has in addition to the library's. The constant `PROGRAM_KEYS` describes them.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct ProgramSettings {
     pub(crate) api: Option<PathBuf>,
