@@ -3,6 +3,9 @@
 //! Only the server's tests turn on the feature `schema`. Generators of clients name their classes after the schemas of
 //! that document, so a type either keeps its name there or is `inline`.
 
+#[cfg(test)]
+mod files;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;

@@ -1,6 +1,8 @@
 //! Defines the automation rules and the scenes of a home, as the settings store them. `house::rules` runs the rules.
 
 mod check;
+#[cfg(all(test, feature = "schema"))]
+mod file_schema;
 mod json;
 #[cfg(feature = "schema")]
 pub(super) mod schema;
