@@ -9,6 +9,9 @@ use crate::{can_run, repository, run};
 /// They run all tests, some of which read the manual.
 const WHOLE_SUITE: [&str; 2] = ["sizes/full", "stock/tests"];
 
+/// It runs the examples of all pages, with the programs of all products.
+const BOOK: &str = "book/examples";
+
 /// The output of `.ci/long --inputs`: lines of `CHECK: INPUT`.
 static INPUTS: LazyLock<String> = LazyLock::new(|| long("--inputs"));
 
@@ -42,15 +45,15 @@ fn a_page_makes_only_its_readers_due() {
         return;
     }
 
-    assert_eq!(readers("docs/tls.md"), ["agent/tls"].into());
-    assert_eq!(readers("docs/control/ftp.md"), ["integrations/ftp"].into());
-    assert_eq!(readers("docs/home/kubernetes.md"), ["provider/kubernetes"].into());
+    assert_eq!(readers("docs/library/tls.md"), ["agent/tls", BOOK].into());
+    assert_eq!(readers("docs/control/ftp.md"), ["integrations/ftp", BOOK].into());
+    assert_eq!(readers("docs/home/kubernetes.md"), ["provider/kubernetes", BOOK].into());
     assert_eq!(
         readers("gossip-core/docs/guide.md"),
         ["build/rustdoc", "upgrade/interfaces"].into()
     );
     assert_eq!(readers("ARCHITECTURE.md"), [].into());
-    assert_eq!(due_after(|input| input.starts_with("docs/decisions/")), [].into());
+    assert_eq!(due_after(|input| input.starts_with("docs/dev/design/")), [].into());
 }
 
 #[test]
@@ -62,7 +65,7 @@ fn the_home_makes_no_check_of_another_product_due() {
     let due = due_after(|input| input.starts_with("home/src/"));
     for check in &due {
         let is_of_the_home = ["home", "provider"].contains(&area(check)) || *check == "upgrade/smart-home";
-        assert!(is_of_the_home || area(check) == "build", "{check}");
+        assert!(is_of_the_home || ["build", "book"].contains(&area(check)), "{check}");
     }
     for check in ["home/browser", "home/kills", "provider/sites", "build/programs"] {
         assert!(due.contains(check), "{check}");
