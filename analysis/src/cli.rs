@@ -64,7 +64,7 @@ impl ReportArguments {
 /// The arguments of `merge`.
 #[derive(Debug, Args)]
 pub struct MergeArguments {
-    /// Result folders of the parts, or folders that contain them.
+    /// Result folders of the parts, or folders that contain them. Other results in such a folder are ignored.
     #[arg(required = true, value_name = "PART")]
     parts: Vec<PathBuf>,
     /// Folder of results in which the new one is created.

@@ -13,7 +13,7 @@ use gossip_records::read::manifest_of;
 use crate::run::Show;
 use crate::run::rerun::rerun;
 
-/// Runs a simulated result again, from its folder alone, and compares the records.
+/// Runs a simulated result again, from its folder alone, and compares the records. Exits with 1 if one differs.
 #[derive(Debug, Args)]
 pub(crate) struct RerunArguments {
     /// A result folder or its log.

@@ -31,6 +31,9 @@ pub(crate) struct RunArguments {
     #[arg(long)]
     threads: Option<usize>,
     /// Continue this unfinished result: skip its finished runs, and try failed ones once more.
+    ///
+    /// Without a plan, the plan, the seed and the part come from the result. With a plan, repeat any --seed too. A
+    /// simulated run depends only on its seed, so a failed one fails again unless the disk was the cause.
     #[arg(long, value_name = "FOLDER")]
     resume: Option<PathBuf>,
     /// Make only a part of the runs, such as 3/20: the third, the 23rd, and so on. `gossip-analysis merge` joins parts.

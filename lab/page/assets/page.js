@@ -160,6 +160,7 @@ function show({ result, problem, reading, unchanged_s, report }) {
 
 async function poll() {
   let state = null;
+  // A hidden tab does not ask, so the server does not read the log for it.
   if (!document.hidden) {
     state = await fetch("state").then((answer) => answer.json()).catch(() => null);
     if (!state) setList("warnings", ["gossip-page does not answer. This is the last state that it gave."]);

@@ -53,7 +53,8 @@ impl TrueState {
     }
 
     /// Returns true if `belief` is wrong for a node in this state. Never having heard of a node does not count as
-    /// wrong.
+    /// wrong. A suspicion does, because it is either a step on the way to the truth or a false alarm. A sleeper counts
+    /// as alive, and a node that is dead or has left may be forgotten.
     fn contradicts(self, belief: Belief) -> bool {
         belief.is_some_and(|belief| match self {
             Self::Alive | Self::Asleep => belief != MemberState::Alive,

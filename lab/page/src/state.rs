@@ -86,6 +86,7 @@ pub(crate) struct ExperimentView {
     pub events: (u32, u32),
     /// The number of nodes whose process is running.
     pub running: usize,
+    /// The faults in effect. Leaves and crashes stay listed until the run ends.
     pub faults: Vec<ActiveFault>,
     /// The spread of the latest event.
     pub event: Option<EventView>,

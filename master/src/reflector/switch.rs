@@ -69,6 +69,7 @@ pub(super) struct Switch {
     pub(super) unjudged: u64,
     /// The hardware address of each host, learnt from the frames that the host sent.
     macs: BTreeMap<IpAddr, Mac>,
+    /// Hosts are told apart by their IPv4 or IPv6 address.
     hosts: BTreeMap<IpAddr, HostFaults>,
     /// Faults that every new host gets.
     common_faults: Vec<NetworkFault>,
