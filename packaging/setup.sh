@@ -33,6 +33,9 @@ server and host use the paths of the Debian package, which can take over later: 
 /usr/lib/systemd/system/hearsay-*.service, /etc/hearsay and /var/lib/hearsay. server logs root in as admin. host needs
 the agent's log at the level info.
 
+host takes its name from --name, else from the output of `hearsay host add`, else from the machine. To remove a set-up
+without the package, with all its data: disable and stop the units, delete those paths, and run `userdel hearsay`.
+
 The containers have no systemd, so a restart ends their commands and daemons. The API is not encrypted between them.
 END
 }

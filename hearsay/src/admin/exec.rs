@@ -82,6 +82,11 @@ pub(super) struct LaunchFlags {
     secret: Vec<String>,
     /// File at the hosts with secrets for the command's environment: a line NAME=value for each. Values of 6
     /// bytes or more are replaced by *** in the output.
+    ///
+    /// Nothing is expanded or executed. A line may begin with `export`, and # begins a comment line. An unquoted value
+    /// is the rest of its line. A quoted one is read as sh reads a word, and may span lines. An ambiguous line such as
+    /// `A=x #y` fails the task. With the line `# hearsay: literal`, there is no `export` and no escape, and only a pair
+    /// of quotes around a whole value is removed.
     #[arg(long, value_name = "PATH")]
     env_file: Option<String>,
 }

@@ -46,7 +46,7 @@ pub(crate) enum JobCommand {
         /// Number of the job.
         id: JobId,
     },
-    /// Print the output of a job.
+    /// Print the output of a job. The exit code does not tell whether the job has succeeded.
     Log(job_log::JobLogArguments),
     /// Print the output of a job, wait for its end, and exit as it did. Ctrl-C does not cancel it.
     Follow {

@@ -33,7 +33,8 @@ export async function split(response, end, take) {
   }
 }
 
-// Gives each message of an event stream to a function.
+// Gives each message of an event stream to a function. Pages read streams with `fetch`, because `EventSource` cannot
+// send the header with the token.
 export const read = (response, take) => split(response, '\n\n', message => {
   const data = message.split('\n').find(line => line.startsWith('data:'))
   if (data) take(JSON.parse(data.slice(5)))

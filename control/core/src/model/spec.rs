@@ -124,7 +124,8 @@ struct ExecFields {
     /// server, and those of 6 bytes or more are replaced by `***` in the output. The agent's user reads it. It must be
     /// a regular file of at most 1 MiB. Nothing in it is expanded: an unquoted value is the rest of its line, and a
     /// quoted one is read as sh reads a word. With the line `# hearsay: literal`, only a pair of quotes around a whole
-    /// value is removed.
+    /// value is removed. Without it, a line may begin with `export`, and an ambiguous one such as `A=x #y` fails the
+    /// task.
     #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     env_file: Option<String>,
     /// Environment variables, as a table of names and texts. All variables together may have 128 KiB. Their values are

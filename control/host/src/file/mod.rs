@@ -108,7 +108,8 @@ fn write_file(
         return Ok(());
     }
 
-    // If the file is already as wanted and there is no check, nothing needs to be written, not even the lock.
+    // If the file is already as wanted and there is no check, nothing needs to be written, not even the lock. An
+    // artifact is compared by its checksum, so it is not downloaded either.
     let already_as_wanted = || {
         old.as_ref()
             .filter(|old| old.matches(&wanted) && TargetLock::is_absent(&target) && target.still_leads_to(old))

@@ -1,4 +1,7 @@
 //! Replaces secrets in a task's output with `***`, even if a secret is split across several writes.
+//!
+//! This guards against accidents only. A command that reverses a secret, or wraps its base64 in the middle of other
+//! data, still shows it.
 
 mod spellings;
 

@@ -2,6 +2,7 @@
 //!
 //! `hearsay server backup` is a process of its own, and only the server may write the database. So the command leaves
 //! this file, and the server records the backup in its history.
+//! Of several backups that were made while the server was stopped, it learns only of the last.
 
 use std::fs;
 use std::path::Path;

@@ -68,6 +68,7 @@ function cause({ reason, tasks = [] }) {
 }
 
 // Jobs of the same name share a finding, so that a schedule's failures do not push the others out of sight.
+// A job that has been retried is left out. If the retry fails too, that is shown in its place.
 function failedJobs(data, since) {
   const retried = new Set([...data.jobs.latest, ...data.jobs.failed].map(job => job.retry_of))
   const jobs = ownJobs(data.jobs.failed, data).filter(job => job.ended_at > since && !retried.has(job.id))

@@ -37,7 +37,7 @@ pub(crate) struct OutputStyle {
     /// Print the output when the job has ended, once for all hosts on which it is equal.
     #[arg(long)]
     group: bool,
-    /// Print nothing but the output of hosts that fail.
+    /// Print nothing but the output of hosts that fail. The warnings of the other hosts are left out too.
     #[arg(long, short)]
     quiet: bool,
     /// Only the commands that start a job have this flag.

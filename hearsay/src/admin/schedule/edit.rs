@@ -73,6 +73,9 @@ pub(crate) struct ScheduleEditArguments {
     #[arg(long, value_name = "NAME")]
     no_param: Vec<String>,
     /// Its new job, such as an edited export. Values that the export has withheld are kept. You become the owner.
+    ///
+    /// The saved values of the parameters that it still declares stay, and override its defaults. A parameter in the
+    /// name of a local file needs its --param again.
     #[arg(long, value_name = "FILE")]
     job: Option<PathBuf>,
     /// Check the change and print the next runs, but do not save it.

@@ -100,6 +100,13 @@ pub(crate) enum WebhookCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct WebhookSettings {
     /// Events to send, separated by commas. A new webhook has all but those of a success or a return by default.
+    ///
+    /// job.failed includes the jobs of updates and services, whereas job.succeeded does not. Neither reports the items
+    /// of a batch. host.lost is sent once for each absence, and host.returned only after it.
+    ///
+    /// The `data` of job.succeeded and batch.succeeded is like that of a failure. update.succeeded has `kind`, `id`,
+    /// `name` and `schedule`, and host.returned has `host`. In update.rollback, `requested_by` is null if a failure
+    /// has caused the rollback.
     #[arg(long, value_name = "EVENTS", value_delimiter = ',', ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(ALERTS.into_iter().chain(GOOD_NEWS)))]
     events: Option<Vec<String>>,

@@ -100,6 +100,8 @@ fn read_named(folder: &MemberFolder, copy: &str) -> Result<NamedValues> {
 
 /// Returns the values in all the member's copies that have to be masked: the named secrets, and those values of an env
 /// file that are long enough to be secrets.
+///
+/// An earlier value whose copy is gone is not masked, although it may still be in an old line of the member's log.
 pub(super) fn values_to_mask(folder: &MemberFolder) -> Vec<String> {
     let values_in = |name: String| match name.strip_suffix(NAMED_SUFFIX) {
         Some(copy) => Vec::from_iter(read_named(folder, copy).unwrap_or_default().into_values()),
