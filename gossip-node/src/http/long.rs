@@ -62,6 +62,8 @@ pub(super) async fn send(
 }
 
 /// Handles `POST /api/long-messages/take`: returns the next long message, or status 204 if none arrives in time.
+///
+/// The message counts as delivered once this response begins, even if the client never reads it.
 pub(super) async fn take(State(app): State<AppState>) -> Result<Response, Problem> {
     let message = tokio::select! {
         message = timeout(TAKE_TIMEOUT, app.agent.receive_long()) => message.ok(),

@@ -11,6 +11,8 @@
 //! ```
 //!
 //! With the feature `serf`, the file may have Serf's format instead: a JSON list of keys in Base64.
+//!
+//! The file may be in UTF-8, or in UTF-16 with a byte order mark, and may have any line endings.
 
 #[cfg(feature = "serf")]
 mod json;

@@ -111,7 +111,8 @@ impl Agent {
     /// [`long_messages`](Config::long_messages).
     ///
     /// This succeeds once [`receive_long`](Self::receive_long) has returned the message at that member, so the two
-    /// calls must run at the same time. A message is delivered whole and at most once.
+    /// calls must run at the same time. A message is delivered whole and at most once. Concurrent messages are not
+    /// ordered.
     ///
     /// # Errors
     /// After [`Error::Unconfirmed`], the message may have been delivered. After any other error it was not: that is

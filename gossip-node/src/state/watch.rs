@@ -135,6 +135,9 @@ impl Agent {
     /// Returns a watch for the keys that begin with `prefix`, of all live members. The present entries come first, so
     /// applying the changes to an empty map gives what [`state`](Self::state) returns. Values that are replaced quickly
     /// may be skipped.
+    ///
+    /// A member's keys are reported as gone when it leaves or is declared dead. With
+    /// [`keep_departed_state`](crate::Config::keep_departed_state), its departure is no change.
     #[must_use]
     pub fn watch_state(&self, prefix: impl Into<String>) -> StateWatch {
         StateWatch {

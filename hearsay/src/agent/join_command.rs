@@ -1,6 +1,9 @@
 //! Runs the command of the setting `join_command`, whose output lists the agent's seeds.
 //!
 //! The library decides when the command runs, and ends a run that takes too long by dropping its future.
+//!
+//! The output may have CRLF line endings and a byte order mark. A list with only the agent's own address makes the
+//! agent a cluster of one.
 
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -57,6 +57,7 @@ struct RunningAgent {
 
 /// The Unix signals that the agent handles.
 struct Signals {
+    /// SIGHUP, which reloads the settings.
     hangup: Signal,
     interrupt: Signal,
     terminate: Signal,

@@ -1,7 +1,7 @@
 //! Collects the settings of `hearsay agent`, at its start and at each reload.
 //!
 //! In order of precedence, they come from flags, environment variables, the agent's TOML file, and Serf's
-//! configuration.
+//! configuration. The files may be in UTF-8, or in UTF-16 with a byte order mark, and may have any line endings.
 
 use std::collections::BTreeSet;
 use std::fs::File;

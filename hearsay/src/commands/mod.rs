@@ -60,6 +60,9 @@ pub(crate) enum Command {
     /// Send a message to one member. It fails unless the member confirms it.
     Send(send::SendArguments),
     /// Wait for one long message, and write its bytes to standard output.
+    ///
+    /// The wait has no time limit. With --json it prints one object with `who`, `address`, and `payload` or
+    /// `payload_base64`. If the message cannot be written, it is lost, and the command exits with 1.
     Receive,
     /// Print what happens.
     Watch(watch::WatchArguments),
