@@ -75,7 +75,7 @@ GOOD_JOBS = [
     STAGE + 'parallel = "25%"\ntimeout = "1h30m"\nexec = { script_file = "a.sh", args = ["x"] }',
     STAGE + 'file = { from = "site", to = "/srv/site/", delete = true, exclude = ["*.bak"] }',
     STAGE + 'get = { path = "/var/log/*.log", glob = true }',
-    'parameters = { t = "1m", n = 2, m = {}, p = { default = 1, choices = [1, 2] } }\n'
+    'parameters = { t = "1m", n = 2, m = {}, p = { default = "/a", choices = ["/a", "/b"] } }\n'
     + STAGE
     + 'timeout = "{{t}}"\nparallel = "{{ n }}"\nfile = { to = "{{p}}", mode = "{{m}}", content = "" }',
 ]

@@ -8,8 +8,8 @@ use std::path::Path;
 use serde_json::{Map, Value, json};
 
 /// The units of the crate `humantime`.
-const TIME_UNITS: &str = "nanos|n(s|sec)|u(s|sec)|µs|millis|m(s|sec)|s(ec(ond)?s?)?|m(in(ute)?s?)?|h((ou)?rs?)?|d(ays?)?|w((ee)?ks?)?|\
-     M|months?|y((ea)?rs?)?";
+const TIME_UNITS: &str = "nanos|n(s|sec)|u(s|sec)|µs|millis|m(s|sec)|s(ec(ond)?s?)?|m(in(ute)?s?)?|h((ou)?rs?)?|\
+                          d(ays?)?|w((ee)?ks?)?|M|months?|y((ea)?rs?)?";
 
 /// Removes what only Rust or OpenAPI needs from a derived schema: nulls, formats, and the line breaks of comments.
 #[must_use]

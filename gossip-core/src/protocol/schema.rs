@@ -108,7 +108,7 @@ impl JsonSchema for FanoutLaw {
                     "const": "growing",
                 },
                 {
-                    "description": "Each node draws its fan-out once from a power law, so that a few nodes become hubs.",
+                    "description": "Each node draws its fan-out once from a power law, so a few nodes become hubs.",
                     "type": "object",
                     "additionalProperties": false,
                     "required": ["heavy-tail"],

@@ -57,6 +57,8 @@ fn kept_rumors(node: &Node<u16>, now: Instant) -> impl Iterator<Item = Rumor<'_,
         .filter_map(move |(slot, _)| Some(node.rumors.get(now, slot)?.0))
 }
 
+const NO_EVENTS: [u64; 0] = [];
+
 /// Gives the node a datagram from node 7. Returns the sequence numbers of the events that the node delivers.
 fn receive_events(node: &mut Node<u16>, now: Instant, bytes: &[u8]) -> Vec<u64> {
     receive(node, now, 7, bytes).unwrap();
@@ -174,7 +176,7 @@ fn lower_limits_drop_the_oldest_and_count_them() {
     assert_eq!(newest, [7, 8, 9].into());
     assert_eq!(
         receive_events(&mut node, NOW, &rumor_datagram(4, S(6), b"")),
-        [],
+        NO_EVENTS,
         "forgotten, and known to be"
     );
 
@@ -275,7 +277,7 @@ fn an_event_that_is_too_long_for_the_new_datagrams_is_forgotten() {
     assert!(!node.rumors.has_news(), "all that can be told was told");
     assert_eq!(
         receive_events(&mut node, now, &rumor_datagram(1, S(20), &vec![0; long])),
-        [],
+        NO_EVENTS,
         "it was delivered"
     );
 }
@@ -299,7 +301,7 @@ fn no_event_is_delivered_twice_when_its_lifetime_grows() {
     run_timers_until(&mut node, at(93));
     assert_eq!(
         receive_events(&mut node, at(93), &rumor_datagram(1, S(93), b"")),
-        [],
+        NO_EVENTS,
         "somebody with a longer lifetime kept it"
     );
     assert_eq!(
@@ -313,13 +315,16 @@ fn no_event_is_delivered_twice_when_its_lifetime_grows() {
         assert_eq!(node.rumors.len(), 2, "they live as long as the others");
         assert_eq!(
             receive_events(&mut node, at(seconds), &rumor_datagram(2, S(seconds - 91), b"")),
-            []
+            NO_EVENTS
         );
     }
 
     reconfigure(&mut node, at(600), |config| config.event_lifetime = S(100)).unwrap();
     assert_eq!(node.rumors.len(), 0, "beyond the lifetime at once");
-    assert_eq!(receive_events(&mut node, at(600), &rumor_datagram(2, S(509), b"")), []);
+    assert_eq!(
+        receive_events(&mut node, at(600), &rumor_datagram(2, S(509), b"")),
+        NO_EVENTS
+    );
 }
 
 /// Serves each timer at its deadline until `end`, and discards the node's events.
