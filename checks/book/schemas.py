@@ -4,20 +4,17 @@
 # needs: pip:jsonschema
 # reads: docs/schemas docs/home/*.md package:hearsay-lab
 # reads: experiments examples control/server/stacks lab/cli/template packaging/agent.toml
-# reads: checks/home/rule_pairs.json checks/lab/smoke.toml checks/released
+# reads: checks/home/rule_pairs.json checks/lab/smoke.toml
+# reads: checks/released/*/lab/results/sim/plan.toml checks/released/*/host/jobs
 # minutes: 1
 
 import copy
 import json
 import re
-import sys
 import tomllib
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
-
-# The author of a key runs this file without `.ci/long`.
-sys.path[0] = str(Path(__file__).resolve().parents[1])
 
 from jsonschema import Draft7Validator  # type: ignore[import-untyped]
 from jsonschema.exceptions import best_match  # type: ignore[import-untyped]
@@ -110,7 +107,7 @@ BAD_RULES = [
 
 def shipped(*patterns: str) -> dict[str, Any]:
     """Returns the contents of the TOML files that match, by their paths."""
-    found = {}
+    found: dict[str, Any] = {}
     for pattern in patterns:
         files = sorted(REPOSITORY.glob(pattern))
         expect(files, f"no file matches {pattern}")
