@@ -69,7 +69,7 @@ pub(crate) struct BatchRunArguments {
     #[arg(long)]
     stdout_only: bool,
     /// Only print the command of each item, quoted for a shell, and the hosts. With --json, each line has the keys
-    /// number, item and command.
+    /// number, item and command. The slot {%} is printed as 1.
     #[arg(long)]
     dry_run: bool,
     /// Key of the request. The same key means the same batch, so a repeated command starts nothing twice.

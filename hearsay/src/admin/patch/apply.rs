@@ -55,13 +55,14 @@ pub(crate) struct PatchApplyArguments {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "needed")]
     reboot: Option<String>,
     /// Restart the units that use replaced files, except those that carry sessions, the network or guests. This is the
-    /// default.
+    /// default. They restart before the health check and after a rollback, even if nothing is left to upgrade.
     #[arg(long, help_heading = "Health", overrides_with = "no_restart_stale")]
     restart_stale: bool,
     /// Leave those units running. They keep the old libraries until somebody restarts them.
     #[arg(long, help_heading = "Health")]
     no_restart_stale: bool,
-    /// Restart this unit where it runs. May be repeated.
+    /// Restart this unit where it runs, if packages have changed there or it uses replaced files. This also applies to
+    /// units that are otherwise spared. May be repeated.
     #[arg(long, value_name = "UNIT", value_delimiter = ',', help_heading = "Health")]
     restart: Vec<String>,
     /// Keep needrestart, which apt may run, from restarting daemons. Implies --no-restart-stale, unless --restart-stale

@@ -176,6 +176,8 @@ pub(crate) enum ServiceCommand {
     ///
     /// Nothing is undone after a failure, so repeat the command. A new member that has failed is shown as joining, and
     /// `shrink` takes it out again.
+    ///
+    /// ZooKeeper's clients do not learn of new servers, so give them the new list from `hearsay service client`.
     Grow {
         #[command(flatten)]
         plain: OperationArguments,

@@ -2,7 +2,8 @@
 //!
 //! Waiting items stay in the database. The fleet holds only the next few items of each batch, the running items, and
 //! the items that wait for another attempt. The server fetches further items when the fleet asks for them. The jobs of
-//! items record no events, so a batch of any size adds only a few events to the history.
+//! items record no events, so a batch of any size adds only a few events to the history. Like any job, each
+//! attempt has its own copy of the script and the input in the database.
 //!
 //! Items from the number `progress.fresh` on have never started. A retried batch first repeats the unsuccessful items
 //! below that number. `progress.next` is the first item that has not had its turn since the batch was started or

@@ -29,7 +29,8 @@ const MESSAGE_BYTES_MAX: usize = 1_000_000;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ViaFlag {
-    /// Reach the server through Kafka, without a login: kafka://b1:9092, as in its --kafka.
+    /// Reach the server through Kafka, without a login: kafka://b1:9092, as in its --kafka. --json then prints the
+    /// job's messages from the topics `status` and `logs`.
     #[arg(long, value_name = "URL", env = "HEARSAY_VIA", hide_env_values = true)]
     via: Option<String>,
 }
