@@ -2,8 +2,9 @@
 """The commands of the book run in their order, and print what it shows."""
 # Usage: examples.py PROGRAMS [--show] [PAGE...]
 # programs: tests
-# needs: namespaces apt:curl apt:jq
-# reads: README.md docs/*.md docs/*/*.md
+# needs: namespaces apt:curl apt:jq apt:openssl apt:mosquitto_sub=mosquitto-clients
+# needs: apt:pg_ctlcluster=postgresql deb:redis-server apt:redis-cli=redis-tools deb:serf
+# reads: README.md docs/*.md docs/control/*.md docs/home/*.md docs/lab/*.md docs/library/*.md
 # reads: package:hearsay-cli package:hearsay-home package:hearsay-lab package:gossip-sim package:master
 # reads: examples experiments packaging
 # minutes: 15

@@ -107,12 +107,12 @@ class Inputs:
         return sources | self._toolchain if sources else self._everything
 
     def _used_tests(self, check: Check, code: str) -> Digests:
-        """Returns the part of the tests' build that a check uses: by `run_tests PATH`, or by `$1/PROGRAM`."""
+        """Returns the part of the tests' build that a check uses: by `run_tests PATH`, `$1/PROGRAM` or `reads`."""
         if not (workspace := self._workspace):
             return self._everything
 
         paths = RUN_TESTS_CALL.findall(code)
-        items = [f"tests:{path}" for path in paths]
+        items = [f"tests:{path}" for path in paths] + [item for item in check.reads if item.startswith("package:")]
         for package in workspace.packages.values():
             programs = (target.name for target in package.targets if target.kind == "bin")
             if any(re.search(rf"""\$\w+"?/{program}(?![\w/-])""", code) for program in programs):

@@ -114,7 +114,8 @@ keys! {
     ///
     /// `hearsay keygen` prints such a line, and a reload reads the file again. On a read-only mount, root's file may be
     /// readable by everybody, with a warning. An agent that cannot read the file does not start. Give each cluster a
-    /// key of its own.
+    /// key of its own. While an open cluster gets its first key, the file ends with the line `plain sent` or
+    /// `plain accepted`.
     keyring: Option<PathBuf>,
     /// If true, the agent may run beyond loopback without keys or TLS. Anybody who reaches it can then join, read all
     /// state and trigger handlers. Default: false.
@@ -125,7 +126,8 @@ keys! {
     network: Option<String>,
     /// The settings of the protocol: a preset (lan, wan, local) and the values that differ from it.
     ///
-    /// In a file, write the name of a preset, or a table. The default is `lan`.
+    /// In a file, write the name of a preset, or a table. The default is `lan`. A preset in a flag or a variable
+    /// replaces the file's whole table.
     protocol: Protocol,
     /// The folder for what a restarted agent needs to find the others again without seeds. It serves one agent.
     ///

@@ -1,6 +1,9 @@
 # A provider with two replicas of each role. docs/home/kubernetes.md describes the Secrets that it needs.
 # The optional key `series` of the Secret hearsay-home lists history stores: REGION=URL REGION=URL.
-# The pods meet the `restricted` Pod Security Standard.
+# The pods meet the `restricted` Pod Security Standard. The APIs' certificate is self-signed unless you mount one for
+# --certificate. No Service publishes port 7493, which serves /metrics without TLS.
+# Leave the nodes spare processor time for the additional pods of a restart: a command expires if its module has not
+# reconnected by its deadline.
 # This is one List so that the Deployments can share a pod's definition, which takes its role from its label.
 apiVersion: v1
 kind: List

@@ -94,7 +94,7 @@ fn describe(argument: &Arg) -> String {
 
 /// Turns a help text into Markdown. clap joins the lines of a paragraph, so one with several lines is laid out by hand.
 fn prose(help: Option<&StyledStr>) -> String {
-    let help = help.map(StyledStr::to_string).unwrap_or_default();
+    let help = help.map_or_default(StyledStr::to_string);
     let converted = help.trim().split("\n\n").map(|paragraph| {
         if paragraph.contains('\n') {
             format!("```text\n{paragraph}\n```")

@@ -1,6 +1,6 @@
 //! Generates the pages in `docs/reference/`. Only tests use it, so no program contains a generator.
 //!
-//! A test fails if its page is out of date. `HEARSAY_REGENERATE=1 cargo test --workspace reference` writes them all.
+//! A test fails if its page is out of date. `docs/dev/writing.md` has the command that writes them all.
 
 #![forbid(unsafe_code)]
 

@@ -26,7 +26,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(super) const PROGRAM_KEYS: &[(&str, &str)] = &[
     (
         "api",
-        "File of the Unix socket at which commands and programs reach the agent.",
+        "File of the Unix socket at which commands and programs reach the agent. Default: where the commands look for \
+         it, as their --api describes.",
     ),
     (
         "http",
@@ -72,7 +73,8 @@ pub(super) const PROGRAM_KEYS: &[(&str, &str)] = &[
     ),
     (
         "leave_on_terminate",
-        "If false, SIGTERM ends the agent without a goodbye, for restarts of less than three seconds. Default: true.",
+        "If false, SIGTERM ends the agent without a goodbye, for restarts of less than three seconds. Default: true, \
+         or false with serf_config.",
     ),
     #[cfg(feature = "tasks")]
     (

@@ -47,6 +47,10 @@ pub(crate) struct ClientOptions {
     #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
     trust: Vec<PathBuf>,
     /// Print JSON, in the form of the REST API
+    ///
+    /// `devices` prints `now`, `connected` and `devices`. `set` prints the command's `id`, `device`, `point`, `value`,
+    /// `expires_at`, `state`, `by` and any `reason`. `history` prints `readings` as `[time, value]`, or with --step
+    /// `buckets` as `[time, min, mean, max]`.
     #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::bool_parser())]
     json: bool,
 }

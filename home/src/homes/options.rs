@@ -22,6 +22,9 @@ pub(crate) struct HomesOptions {
     #[arg(long, value_name = "COLUMN", ignore_case = true)]
     pub(super) sort: Option<SortColumn>,
     /// Print JSON
+    ///
+    /// The list, `add` and `token` print the response of the operator's API. `suspend`, `resume`, `resync`, `move` and
+    /// `delete` print an object with `name` and `result`.
     #[arg(long, global = true, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::bool_parser())]
     pub(super) json: bool,
     /// Folder of a provider on this machine, which has the defaults for --url, --key and --trust
@@ -56,7 +59,8 @@ pub(super) enum HomesAction {
     /// List the homes; this is the default
     ///
     /// A home is offline after 30 s of silence. RATE is in readings a second, and BACKLOG counts those that wait at the
-    /// module. Sizes are counted in the background, so they can be hours old. InfluxDB gives no bytes.
+    /// module. Sizes are counted in the background, so they can be hours old. InfluxDB gives no bytes. The order `size`
+    /// goes by READINGS. A home that stays `deleting` needs its deletion repeated.
     List {
         /// Order: the largest number or the oldest contact comes first [default: name]
         #[arg(long, value_name = "COLUMN", ignore_case = true)]
@@ -65,6 +69,7 @@ pub(super) enum HomesAction {
     /// Create a home, and print the token for its module
     ///
     /// The token belongs to the first module that uses it, and to any that is restored from that module's backups.
+    /// After the status 502, the home may exist all the same. Then get its token with `homes token`.
     Add {
         #[command(flatten)]
         home: HomeArgument,
@@ -73,6 +78,8 @@ pub(super) enum HomesAction {
         region: Option<String>,
     },
     /// Print a new token, which locks out the module that has the old one
+    ///
+    /// The history stays. A module that replaces another gets the home's settings, unless its own were edited later.
     Token(HomeArgument),
     /// Refuse a home's keys and its module, which keeps its readings
     ///

@@ -51,6 +51,8 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(i64).range(2..=10_000))]
     points: i64,
     /// Readings per second from all homes together; 0 is as many as the provider takes
+    ///
+    /// The result `ingest` counts only the readings that were acknowledged before the run ended.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     rate: u32,
     /// Commands per second for all homes together

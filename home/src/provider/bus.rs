@@ -2,7 +2,8 @@
 //! several.
 //!
 //! Neither kind stores messages, because modules repeat any message that gets no response. Messages on NATS carry a
-//! *mark*, a header with the provider's id, so that several providers can share one NATS.
+//! *mark*, a header with the provider's id, so that several providers can share one NATS. A response without the mark
+//! fails its request. Other messages without one are accepted.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

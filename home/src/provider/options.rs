@@ -68,9 +68,13 @@ pub(crate) struct ProviderOptions {
     #[command(flatten)]
     pub(super) apis: ApiOptions,
     /// Serve /metrics at this address instead of --http, without TLS; it has /health and /ready too
+    ///
+    /// The metrics need no key. They are totals, and name no home.
     #[arg(long, env = "HEARSAY_HOME_METRICS", value_name = "IP:PORT")]
     pub(super) metrics: Option<SocketAddr>,
     /// Time after SIGTERM in which /ready and /health fail but requests are still taken, until balancers notice
+    ///
+    /// Set it to the time that your load balancer needs to drop a process.
     #[arg(long, env = "HEARSAY_HOME_DRAIN_DELAY", value_name = "TIME", default_value = "0s")]
     #[arg(value_parser = parse_delay)]
     pub(super) drain_delay: Duration,
@@ -86,7 +90,8 @@ pub(crate) struct ProviderOptions {
     /// A home may only write `hearsay/HOME/live` and `hearsay/HOME/readings`, and read `hearsay/HOME/down`. This user
     /// needs the opposite rights for all homes, a name that no home can have, such as hearsay.collector, and a listener
     /// of its own. On mosquitto's listener for modules, set `use_username_as_clientid true`, or one home can disconnect
-    /// another. A missing right shows only in the modules' logs.
+    /// another. A missing right shows only in the modules' logs. Two providers on one broker must not have homes of the
+    /// same name.
     ///
     /// EMQX was not tried. By its manual, end acl.conf with `{deny, all}.` and set `authorization.no_match = deny`, or
     /// homes can command each other. Also raise `force_shutdown.max_mailbox_size` to several times the number of homes.
@@ -103,7 +108,8 @@ pub(crate) struct ProviderOptions {
     /// PostgreSQL in place of SQLite: postgres://USER:PASSWORD@HOST/NAME
     ///
     /// The login must own the database. Percent-encode passwords. A server on another machine must prove its name,
-    /// unless the URL has another `sslmode`. The options `sslrootcert`, `sslcert` and `sslkey` name files for TLS.
+    /// unless the URL has another `sslmode`. The options `sslrootcert`, `sslcert` and `sslkey` name files for TLS. Two
+    /// providers must never share this database.
     ///
     /// For failover, name a proxy, or all hosts as in
     /// `postgres://USER:PASSWORD@db1,db2,db3/NAME?target_session_attrs=primary`. The cluster must demote a former
@@ -113,7 +119,8 @@ pub(crate) struct ProviderOptions {
     /// Store for the history of a region: postgres://… or, for InfluxDB 1, http://HOST:PORT/NAME; can be repeated
     ///
     /// The region `default` is in the database unless it is named here. All processes need the same stores, under the
-    /// same host names. A process opens up to 8 connections to each store in PostgreSQL.
+    /// same host names. A process opens up to 8 connections to each store in PostgreSQL. Naming `default` later hides
+    /// the readings that are still in the database.
     ///
     /// InfluxDB takes `https://USER:PASSWORD@HOST:8086/NAME?ca=FILE`. The login needs `GRANT ALL`, and only an
     /// administrator's creates a missing database. The retention policy must be infinite. All homes share
@@ -145,6 +152,9 @@ pub(crate) struct ProviderOptions {
     /// The login, which may also be `TOKEN@`, needs all subjects. It applies to all servers, as do the options:
     /// `?ca=FILE`, `cert` and `key` for TLS, and `creds` for a credentials file or an NKey seed, which is read anew for
     /// each connection. NATS needs no persistence. In a cluster, use the short timeouts of home/deploy/nats.conf.
+    ///
+    /// Two providers may share it. But one that was restored from the other's backup has the same identity, and needs a
+    /// NATS account of its own.
     #[arg(
         long,
         env = "HEARSAY_HOME_NATS",
@@ -164,6 +174,9 @@ pub(crate) struct ProviderOptions {
     /// `rediss+sentinel://` for TLS, with certificates for the addresses that Sentinel reports. The login then needs
     /// `+wait` too. It also goes to the Sentinels, unless the options `sentinel_username` and `sentinel_password` give
     /// another. There it needs `+sentinel|master +sentinel|replicas +sentinel|get-master-addr-by-name`.
+    ///
+    /// Two providers may share it. But one that was restored from the other's backup needs another database number, as
+    /// in `redis://HOST/1`.
     #[arg(
         long,
         env = "HEARSAY_HOME_CACHE",

@@ -116,13 +116,11 @@ impl Flags {
 
 /// Builds the parser, with a flag for each setting of the agent and with the laboratory's flags.
 fn build_command(program: &'static str) -> Command {
-    let mut command = Command::new(program)
-        .version(env!("CARGO_PKG_VERSION"))
-        .about("Runs a node of an experiment");
+    let mut command = Command::new(program).version(env!("CARGO_PKG_VERSION"));
     for key in Config::KEYS {
         command = command.arg(Arg::new(key.name).long(key.name).help(key.about));
     }
-    Laboratory::augment_args(command)
+    Laboratory::augment_args(command).about("Runs a node of an experiment")
 }
 
 /// The flags that only `hearsay-node` has.

@@ -74,14 +74,15 @@ pub(super) struct PlanFile {
     repeat: Option<u32>,
     /// The place of every fault that states none. The default is `"node"`. In a plan with an `application` and a fault
     /// of the links it is `"network"`, because a node cannot impair the sockets that the application opens itself.
+    /// The flag `--place` sets this key.
     place: Option<Place>,
     /// The Docker image that can run the plan's `program` or `application`, such as `"python:3-slim"`. The laboratory
     /// adds the node to it, and replaces its entry point. The plan's folder is mounted read-only at `/plan`, and only
-    /// `/tmp` is writable. Other backends ignore this key.
+    /// `/tmp` is writable. The containers run as the user who starts the experiment. Other backends ignore this key.
     image: Option<String>,
-    /// The command of a node for Maelstrom's broadcast workload, which runs instead of Hearsay, such as `["python3",
-    /// "flood.py"]`. It runs in the folder of the plan, so write `./node` for a file there. The simulator runs only
-    /// clocked programs, and Docker needs `image`.
+    /// The command of your own protocol, which runs instead of Hearsay, such as `["python3", "node.py"]`. It is a
+    /// clocked program, or a node for Maelstrom's broadcast workload. It runs in the folder of the plan, so write
+    /// `./node` for a file there. The simulator runs only clocked programs, and Docker needs `image`.
     #[cfg_attr(test, schemars(length(min = 1)))]
     program: Option<Vec<String>>,
     /// The neighbours that each node of a program is told about. A node can still send to every other node. Hearsay's

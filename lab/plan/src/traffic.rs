@@ -47,7 +47,8 @@ pub struct Traffic {
     pub response_bytes: u16,
     /// If true, news travels only on these messages once the cluster has formed. Gossip rounds and probes slow down to
     /// one a day, and anti-entropy is off, so the plan cannot have a crash. Every message carries as many events as
-    /// fit, until they reach their `event_lifetime`. The default is false.
+    /// fit, until they reach their `event_lifetime`. The keys `strategy` and `fanout` apply only while the cluster
+    /// forms. The default is false.
     #[serde(default)]
     pub exclusive: bool,
 }

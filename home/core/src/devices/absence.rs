@@ -1,5 +1,7 @@
 //! Detects a sensor that has vanished from the periodic reports in which its device lists all its sensors, as a Tasmota
 //! does. The sensor's points then become unavailable.
+//!
+//! A Tasmota whose only sensor fails may send no report at all, which this cannot notice.
 
 use serde_json::Value as Json;
 

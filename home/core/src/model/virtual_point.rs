@@ -127,7 +127,8 @@ pub(crate) enum Computation {
     /// The first of two numbers minus the second.
     Difference,
     /// The sum of numbers. A sum of meters is a meter of the class `subtotal`, which rises by what they consume, and
-    /// does not fall when one is reset. A correction of an input does not reach it.
+    /// does not fall when one is reset. A correction of an input does not reach it. A false reading does, so the sum
+    /// may need its own correction. For the plain sum of the readings, use a template.
     Sum,
     /// The mean of numbers.
     Mean,

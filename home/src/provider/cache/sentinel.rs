@@ -41,7 +41,8 @@ impl SentinelReports {
     ///
     /// An epoch lower than the present primary's comes from a Sentinel that has missed a failover, or from Sentinels
     /// that were set up anew. Only the latter can be a majority, so a lower epoch is accepted only if most Sentinels
-    /// respond.
+    /// respond. A process that starts while only an outdated Sentinel responds follows that one at first. While none
+    /// responds, the present primary stays.
     fn record(&mut self, index: usize, report: Result<Primary>) {
         self.latest[index] = Some(report);
 

@@ -56,6 +56,9 @@ pub(super) struct FairShareOptions {
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
     quota_points: Option<u32>,
     /// Megabytes of SQLite's disk that readings leave for commands and keys [default: 100, at most 25 % of the disk]
+    ///
+    /// At this limit or --max-database-size, the readings of all homes in the database wait. Only --quota-rate bounds
+    /// the share of one home.
     #[arg(
         long,
         env = "HEARSAY_HOME_DISK_RESERVE",
@@ -78,7 +81,8 @@ pub(super) struct FairShareOptions {
     max_database_size: Option<u32>,
     /// Most event streams of all homes in this process [default: 2048 over HTTP, no limit over gRPC]
     ///
-    /// Further ones get 429. If it is set, gRPC streams count too. Other requests have 2,048 more connections.
+    /// Further ones get 429. If it is set, gRPC streams count too. Other requests have 2,048 more connections. A
+    /// separate commander process gets gRPC streams over HTTP, so there they always count.
     #[arg(
         long,
         env = "HEARSAY_HOME_MAX_STREAMS",

@@ -35,7 +35,7 @@ const CURRENCY_CHARACTERS_MAX: usize = 8;
 pub struct EnergySetup {
     /// Up to 200 meters with their roles. Those with one role are added up. A listed meter keeps its role under any
     /// name, and its past after its removal. Others count as consumers, unless their name suggests a role or they
-    /// repeat another meter.
+    /// repeat another meter. A module without a provider lists a consumer when its device is deleted.
     #[cfg_attr(feature = "schema", schemars(length(max = METERS_MAX)))]
     meters: Vec<ChosenMeter>,
     /// The price of a kWh from the grid, at least 0. Without it there is no cost.

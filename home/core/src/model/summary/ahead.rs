@@ -1,7 +1,8 @@
 //! Tracks the age of history that is dated far in the future, so that a module or a provider can expire it.
 //!
 //! Either the dates of such history are wrong, or the local clock is. It therefore expires once it has been observed
-//! for as long as history is kept, which is right in both cases.
+//! for as long as history is kept, which is right in both cases. History of this kind that arrives during a watch waits
+//! for the next one, and so can stay twice as long.
 
 use std::ops::Range;
 

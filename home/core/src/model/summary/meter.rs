@@ -121,7 +121,8 @@ impl Meter {
         self.recent.convert(factor, since);
     }
 
-    /// Returns the reading that a new reading continues, or `None` if counting starts afresh.
+    /// Returns the reading that a new reading continues, or `None` if counting starts afresh. That happens if the value
+    /// falls just as the clock steps back, so that this difference counts as 0 and not as a reset.
     fn continued_reading(&mut self, at: i64, number: f64) -> Option<MeterReading> {
         let last = self.last?;
         if at < last.at && number < last.number {
