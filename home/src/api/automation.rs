@@ -195,6 +195,7 @@ async fn run_scene<A: LiveAccess>(
     }
 
     let expires_at = body?.0.expires_at.or(Some(clock::now().wall + DEFAULT_LIFETIME));
+    // With the hash in the commands' ids, the same id begins a new run once the scene has been edited.
     let scene_hash = secret::hash(&serde_json::json!((name, &scene)).to_string());
     let id = format!("{id}-{scene_hash:.8}");
 
