@@ -219,7 +219,13 @@ fn new_warnings(saved: &SavedUpdate, warned: &mut BTreeSet<(String, String)>) ->
 /// Prints a line for each host whose description has changed. `printed` holds the last description of each host.
 fn print_changes(saved: &SavedUpdate, printed: &mut BTreeMap<String, String>) {
     let width = saved.hosts.iter().map(|row| row.host.len()).max().unwrap_or(0);
-    for row in &saved.hosts {
+
+    // One poll can show both the end of a host's turn and the start of the next. In the order of their names, the two
+    // turns could seem to overlap.
+    let mut rows: Vec<&UpdateHost> = saved.hosts.iter().collect();
+    rows.sort_by_key(|row| row.state == HostState::Touched);
+
+    for row in rows {
         if let Some(line) =
             describe_host(row, &saved.update.release).filter(|line| printed.get(&row.host) != Some(line))
         {
