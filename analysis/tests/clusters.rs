@@ -72,7 +72,7 @@ fn repetitions_are_clusters_with_an_interval_and_do_not_mix() {
     // Neither joining nor idle time is a cost of the run.
     assert_contains(
         &report,
-        "| N = 4 · no faults · run 2 | 4 | 20.0 | 10.0 | 10.0 | 500 | 50.0 | – | – | – | 0 | 3.00 | 150 |",
+        "| N = 4 · no faults · run 3 | 4 | 20.0 | 10.0 | 10.0 | 500 | 50.0 | – | – | – | 0 | 3.00 | 150 |",
     );
 }
 

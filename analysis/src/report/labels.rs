@@ -14,7 +14,8 @@ pub(super) fn run_label(study: &Study, run: &Run) -> String {
         .any(|other| other.key == run.key && other.index != run.index);
     let name = format!("N = {} · {}", run.key.size, setting_label(study, &run.key.setting));
     if is_repeated {
-        format!("{name} · run {}", run.index)
+        // Messages and the nodes' logs count runs from 1 too.
+        format!("{name} · run {}", run.index + 1)
     } else {
         name
     }

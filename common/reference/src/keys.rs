@@ -64,7 +64,7 @@ pub(crate) fn body(schema: &Value) -> String {
 /// Returns the item of a list that describes a key or a parameter.
 pub(crate) fn key(name: &str, schema: &Value, description: &str, is_required: bool) -> String {
     let mut facts = vec![form(schema)];
-    let is_default_stated = description.contains("default");
+    let is_default_stated = description.to_lowercase().contains("default");
     if is_required {
         facts.push("required".to_owned());
     } else if !schema["default"].is_null() && !schema["default"].is_object() && !is_default_stated {
