@@ -48,6 +48,10 @@ fn describe_rules(api: &mut Api) {
 
     route(api, "PUT /api/place", "Replace them")
         .with("operationId", "putPlace")
+        .with(
+            "description",
+            "409 if the change removes a part of the place that a rule needs.",
+        )
         .body::<Place>()
         .returns::<Place>(200, "The place.")
         .fails(&["Invalid", "Managed", "TooLarge", "NoResponse"]);
@@ -97,6 +101,7 @@ fn describe_scenes(api: &mut Api) {
 
     route(api, "DELETE /api/scenes/{name}", "Delete a scene")
         .with("operationId", "deleteScene")
+        .with("description", "409 while a rule needs the scene.")
         .segment::<Id>("name", "The scene's name.")
         .returns_nothing(204, "Deleted.")
         .fails(&["Invalid", "NotFound", "Managed", "NoResponse"]);
@@ -122,6 +127,11 @@ fn describe_virtual_points(api: &mut Api) {
 
     route(api, "PUT /api/virtual/{name}", "Create or replace a virtual point")
         .with("operationId", "putVirtualPoint")
+        .with(
+            "description",
+            "400 if the point would be computed from itself. 409 if something that uses the point could no longer use \
+             it, a thermostat contradicts a guard, or the home would have more than 200 virtual points.",
+        )
         .segment::<Id>("name", "The point's name.")
         .body::<VirtualPoint>()
         .returns::<Named<VirtualPoint>>(200, "Replaced.")
@@ -130,6 +140,7 @@ fn describe_virtual_points(api: &mut Api) {
 
     route(api, "DELETE /api/virtual/{name}", "Delete a virtual point")
         .with("operationId", "deleteVirtualPoint")
+        .with("description", "409 while something else uses the point.")
         .segment::<Id>("name", "The point's name.")
         .returns_nothing(204, "Deleted.")
         .fails(&["Invalid", "NotFound", "Managed", "NoResponse"]);

@@ -45,8 +45,8 @@ pub(super) fn describe(api: &mut Api) {
         .with("operationId", "deleteDevice")
         .with(
             "description",
-            "Also clears its retained descriptions on the broker. Its history stays. A device that describes \
-             itself again returns.",
+            "Also clears its retained descriptions on the broker. Its history stays. A device that describes itself \
+             again returns. 409 also for the device of a virtual point.",
         )
         .segment::<DeviceId>("device", "The device's id, percent-encoded.")
         .returns_nothing(204, "Deleted.")
@@ -70,7 +70,9 @@ pub(super) fn describe(api: &mut Api) {
         .with("operationId", "putCommand")
         .with(
             "description",
-            "The caller chooses the id, and may safely repeat the request. Ids are kept for 30 days.",
+            "The caller chooses the id, and may safely repeat the request. Ids are kept for 30 days. 409 if the id is \
+             known with another device, point or value. At a provider, 503 when the module has been silent for 30 s: \
+             the command is not saved.",
         )
         .segment::<Id>("id", "The command's id, which the caller chooses.")
         .body::<Order>()
@@ -83,6 +85,11 @@ pub(super) fn describe(api: &mut Api) {
 
     route(api, "GET /api/stream", "Server-sent events")
         .with("operationId", "watch")
+        .with(
+            "description",
+            "A reverse proxy must not buffer it. 429 while the home has 32 streams, or a provider's process has \
+             reached `--max-streams`.",
+        )
         .returns_as::<String>(
             200,
             "text/event-stream",

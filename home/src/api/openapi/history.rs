@@ -19,6 +19,10 @@ pub(super) fn describe(api: &mut Api) {
         "The consumption of a counter per local hour, day or month",
     )
     .with("operationId", "getConsumption")
+    .with(
+        "description",
+        "At a provider, 429 while the home has 128 queries of history in progress at one process.",
+    )
     .query::<ConsumptionQuery>()
     .returns::<Consumption>(200, "At most 5,000 whole periods, oldest first.")
     .fails(&["Invalid", "NotFound"]);
@@ -29,6 +33,10 @@ pub(super) fn describe(api: &mut Api) {
         "Grid, solar, use and cost of the house per local hour, day or month, in kWh",
     )
     .with("operationId", "getEnergy")
+    .with(
+        "description",
+        "At a provider, 429 while the home has 128 queries of history in progress at one process.",
+    )
     .query::<PeriodQuery>()
     .returns::<EnergyOverview>(
         200,
@@ -70,6 +78,10 @@ pub(super) fn describe(api: &mut Api) {
 
     route(api, "GET /api/history", "The readings of a point, or their buckets")
         .with("operationId", "getHistory")
+        .with(
+            "description",
+            "At a provider, 429 while the home has 128 queries of history in progress at one process.",
+        )
         .query::<HistoryQuery>()
         .returns::<History>(200, "Readings, or buckets if there is a step.")
         .fails(&["Invalid", "NotFound"]);

@@ -23,6 +23,11 @@ pub(super) fn describe(api: &mut Api) {
         "Revoke a key, which always works at the module, and at the provider also during a suspension",
     )
     .with("operationId", "deleteKey")
+    .with(
+        "description",
+        "After 502, a failover of the provider's database may lose the revocation, even if the key is no longer \
+         listed. Check the list again when `/health` is 200.",
+    )
     .segment::<Name>("name", "The key's name.")
     .returns_nothing(204, "Deleted.")
     .fails(&["Invalid", "NotFound", "KeyConflict", "NoResponse"]);

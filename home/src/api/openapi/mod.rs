@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 fn shared_api() -> Api {
     let description = "The REST API of a module or a provider. Times are Unix milliseconds; limits on texts count \
                         bytes. Later releases may add fields to responses and values to their enums, so a client \
-                        should accept unknown ones.";
+                        should accept unknown ones. A provider passes `/api/log`, `/api/skipped` and `/api/status/*`, \
+                        except `/api/status/offline`, on to the module. They get 503 while the module is cut off.";
     let mut api = Api::new(json!({
         "info": { "title": "hearsay-home", "version": env!("CARGO_PKG_VERSION"), "description": description },
         "security": [{ "key": [] }],

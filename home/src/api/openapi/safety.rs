@@ -29,6 +29,11 @@ fn describe_guards(api: &mut Api) {
 
     route(api, "PUT /api/guards/{name}", "Create or replace a guard")
         .with("operationId", "putGuard")
+        .with(
+            "description",
+            "409 if another guard or a thermostat could ask for another value of the point at the same time, or the \
+             home would have more than 200 guards.",
+        )
         .segment::<Id>("name", "The guard's name.")
         .body::<Guard>()
         .returns::<Named<Guard>>(200, "Replaced.")
@@ -48,6 +53,10 @@ fn describe_guards(api: &mut Api) {
 
     route(api, "POST /api/status/guards/{name}/lift", "Lift a guard for a time")
         .with("operationId", "liftGuard")
+        .with(
+            "description",
+            "503 while the database cannot write: no lift begins, and an end takes effect, but a restart may undo it.",
+        )
         .segment::<Id>("name", "The guard's name.")
         .body::<LiftRequest>()
         .returns::<GuardStatus>(200, "The status.")
@@ -116,6 +125,7 @@ fn describe_channels(api: &mut Api) {
 
     route(api, "PUT /api/channels/{name}", "Create or replace a channel")
         .with("operationId", "putChannel")
+        .with("description", "409 if the home would have more than 10 channels.")
         .segment::<Name>("name", "The channel's name.")
         .body::<Channel>()
         .returns::<Named<Channel>>(200, "Replaced.")
@@ -124,6 +134,7 @@ fn describe_channels(api: &mut Api) {
 
     route(api, "DELETE /api/channels/{name}", "Delete a channel")
         .with("operationId", "deleteChannel")
+        .with("description", "409 while a rule needs the channel.")
         .segment::<Name>("name", "The channel's name.")
         .returns_nothing(204, "Deleted.")
         .fails(&["Invalid", "NotFound", "Managed", "NoResponse"]);

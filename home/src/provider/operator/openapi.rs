@@ -32,6 +32,10 @@ fn describe_homes(api: &mut Api) {
 
     operator_route(api, "POST /api/homes", "Create a home and its token")
         .with("operationId", "addHome")
+        .with(
+            "description",
+            "409 if the name is taken. If the home exists after 502, request a new token for it.",
+        )
         .body::<NewHome>()
         .returns::<Credentials>(201, "Created.")
         .fails(&["Invalid", "Conflict", "TooLarge", "NoResponse"]);
@@ -40,7 +44,9 @@ fn describe_homes(api: &mut Api) {
         .with("operationId", "deleteHome")
         .with(
             "description",
-            "Voids the token first. After 503 some data remain: repeat it until the status is 204.",
+            "Voids the token first. After 503 some data remain: repeat it until the status is 204. 503 while a site, \
+             store or cache that the provider has used cannot be reached: see `retire`. After 204, nothing of the \
+             home is left in the database, the history store or any cache.",
         )
         .segment::<HomeOrHistory>(
             "name",
@@ -54,7 +60,8 @@ fn describe_homes(api: &mut Api) {
         .with("operationId", "suspendHome")
         .with(
             "description",
-            "Its keys get 403, and the messages of its module are refused. Nothing is deleted.",
+            "Its keys get 403, and the messages of its module are refused. Nothing is deleted. An owner can still \
+             list and revoke keys.",
         )
         .segment::<Id>("name", "The home's name.")
         .returns_nothing(204, "Suspended.")
@@ -82,7 +89,9 @@ fn describe_history(api: &mut Api) {
         .with("operationId", "exportHome")
         .with(
             "description",
-            "Settings without secrets, descriptions, commands, readings and hourly summaries.",
+            "Settings without secrets, descriptions, commands, readings and hourly summaries. It is not a snapshot of \
+             one moment. 409 if the home is being deleted, or, without `partial`, if a former store may hold part of \
+             the history.",
         )
         .segment::<Id>("name", "The home's name.")
         .query::<ExportQuery>()
@@ -101,7 +110,8 @@ fn describe_history(api: &mut Api) {
     .with("operationId", "resyncHome")
     .with(
         "description",
-        "A module that is cut off starts when it returns. Repeats count once.",
+        "A module that is cut off starts when it returns. Repeats count once. 204 means only that the request is \
+         saved. 409 while the home is being moved or deleted.",
     )
     .segment::<Id>("name", "The home's name.")
     .returns_nothing(204, "Requested.")
@@ -115,7 +125,11 @@ fn describe_history(api: &mut Api) {
     .with("operationId", "moveHome")
     .with(
         "description",
-        "Waits for up to 5 s. A move goes on without requests; one to the present region cancels it.",
+        "Waits for up to 5 s. A move goes on without requests; one to the present region cancels it. 409 if the new \
+         region has earlier history of the home (see `overwrite`), a former store may hold part of the history (see \
+         `partial`), or `--series` lacks the present region (see `without_history`). Also 409 during a deletion or \
+         another move, or if the move is cancelled. If a store fails during the move, the status is 503, and the move \
+         goes on when the store returns.",
     )
     .segment::<Id>("name", "The home's name.")
     .body::<MoveRequest>()
@@ -131,7 +145,8 @@ fn describe_history(api: &mut Api) {
     .with("operationId", "deleteDeviceHistory")
     .with(
         "description",
-        "The module keeps its own history. After 502 or 503, repeat the request.",
+        "The module keeps its own history. After 502 or 503, repeat the request. 409 while the home is being moved or \
+         deleted.",
     )
     .segment::<Id>("name", "The home's name.")
     .query::<EraseDeviceQuery>()

@@ -23,6 +23,7 @@ fn describe_accounts(api: &mut Api) {
     .fails(&["NotValid", "NoToken", "NotNow"]);
 
     api.route("POST /api/accounts", "Add an account")
+        .with("description", "409 if the name is taken.")
         .body::<NewAccount>()
         .returns::<AccountRow>(201, "The account")
         .fails(COMMON_FAILURES)
@@ -31,7 +32,9 @@ fn describe_accounts(api: &mut Api) {
     api.route("PATCH /api/accounts/{name}", "Change a password or roles")
         .with(
             "description",
-            "A new password ends the logins and tokens of the account. Everybody can change the own one.",
+            "A new password ends the logins and tokens of the account. Everybody can change the own one. 409 if a \
+             role that the body does not name would keep a right that it takes away, or if no admin of all clusters \
+             with a password would remain.",
         )
         .segment::<Segment>("name", "Its name")
         .body::<AccountChanges>()
@@ -40,6 +43,7 @@ fn describe_accounts(api: &mut Api) {
         .fails(&["NotFound", "Conflict", "TooLong", "TooMany"]);
 
     api.route("DELETE /api/accounts/{name}", "Remove an account with its tokens")
+        .with("description", "409 for the last admin of all clusters with a password.")
         .segment::<Segment>("name", "Its name")
         .returns_nothing(204, "It is gone")
         .fails(COMMON_FAILURES)
@@ -57,6 +61,10 @@ fn describe_accounts(api: &mut Api) {
 
 fn describe_tokens(api: &mut Api) {
     api.route("POST /api/login", "Get a token for a password")
+        .with(
+            "description",
+            "429 after five wrong passwords for the name within a minute.",
+        )
         .with("security", json!([]))
         .body::<LoginRequest>()
         .returns::<NewToken>(200, "The token, valid for 30 days")

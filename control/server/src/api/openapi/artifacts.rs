@@ -29,8 +29,9 @@ pub(super) fn describe(api: &mut Api) {
     )
     .with(
         "description",
-        "An artifact is deleted 30 days after its last upload or job. An empty part at the end of a complete \
-             artifact counts as an upload.",
+        "An artifact is deleted 30 days after its last upload or job. An empty part at the end of a complete artifact \
+         counts as an upload. 400 if the content has another SHA-256: it is dropped. After 408, what has arrived \
+         stays. 409 if `offset` is not `received`, or the account is uploading this file in another request.",
     )
     .segment::<Digest>("sha256", "SHA-256 of the content")
     .query::<UploadSection>()
@@ -47,7 +48,8 @@ pub(super) fn describe(api: &mut Api) {
     )
     .with(
         "description",
-        "It stays for its other uploaders, unless an admin of all clusters removes it.",
+        "It stays for its other uploaders, unless an admin of all clusters removes it. 409 while an open job, a \
+         service, a stack or a schedule uses it.",
     )
     .segment::<Digest>("sha256", "SHA-256 of the content")
     .returns_nothing(204, "It is removed")

@@ -18,6 +18,11 @@ pub(super) fn describe(api: &mut Api) {
         "POST /api/batches",
         "Start a batch: one command for each item, on whichever host is free",
     )
+    .with(
+        "description",
+        "409 if the `Idempotency-Key` was used with another body, a host's agent is too old, or a host cannot get a \
+         named secret. 429 while 100 batches are open.",
+    )
     .header::<RequestKey>(
         "Idempotency-Key",
         "The same key and body give the same batch, also when the request is sent again.",
@@ -36,12 +41,14 @@ pub(super) fn describe(api: &mut Api) {
         "DELETE /api/batches/{id}",
         "Delete an ended batch with its items, their jobs and their output",
     )
+    .with("description", "It needs the role admin. 409 if the batch is open.")
     .segment::<u64>("id", "Number of the batch")
     .returns_nothing(204, "It is removed")
     .fails(COMMON_FAILURES)
     .fails(&["NotFound", "Conflict"]);
 
     api.route("POST /api/batches/{id}/cancel", "Cancel the items that have not ended")
+        .with("description", "409 if the batch has ended.")
         .segment::<u64>("id", "Number of the batch")
         .returns::<BatchView>(202, "The batch")
         .fails(COMMON_FAILURES)
@@ -65,6 +72,11 @@ pub(super) fn describe(api: &mut Api) {
     api.route(
         "POST /api/batches/{id}/retry",
         "Open an ended batch again for the items that did not succeed",
+    )
+    .with(
+        "description",
+        "409 if the batch is open, all its items succeeded, all its hosts were removed, a host's agent is too old, or \
+         a host cannot get a named secret. 429 while 100 batches are open.",
     )
     .segment::<u64>("id", "Number of the batch")
     .returns::<BatchView>(202, "The batch")

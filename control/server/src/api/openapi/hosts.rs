@@ -38,6 +38,10 @@ pub(super) fn describe(api: &mut Api) {
         "POST /api/hosts/{name}/move",
         "Move a host to another cluster. It keeps its labels and its session",
     )
+    .with(
+        "description",
+        "409 while the host has an open job or batch, or a member of a service.",
+    )
     .segment::<Segment>("name", "Its name")
     .body::<MoveRequest>()
     .returns::<HostView>(200, "The host")
@@ -45,6 +49,7 @@ pub(super) fn describe(api: &mut Api) {
     .fails(&["NotFound", "Conflict", "TooLong"]);
 
     api.route("POST /api/join-tokens", "Make a token with which machines become hosts")
+        .with("description", "409 if `host` names a host of another cluster.")
         .body::<NewJoinToken>()
         .returns::<NewToken>(201, "The token")
         .fails(COMMON_FAILURES)

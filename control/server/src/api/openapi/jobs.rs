@@ -51,6 +51,10 @@ fn describe_output(api: &mut Api) {
         .fails(&["NotFound"]);
 
     api.route("GET /api/jobs/{id}/log", "Output of a task")
+        .with(
+            "description",
+            "403 if a viewer asks for the log of a dry run, which shows the content of files.",
+        )
         .segment::<u64>("id", "Number of the job")
         .query::<TaskLogQuery>()
         .returns_as::<String>(200, "text/plain", "The output")
@@ -59,6 +63,11 @@ fn describe_output(api: &mut Api) {
         .fails(&["NotFound"]);
 
     api.route("GET /api/jobs/{id}/stream", "The states and the output of a whole job")
+        .with(
+            "description",
+            "Stages come in order, and a task's final state follows all its output. A response without `end` was cut \
+             off: repeat the request with `from_stage`. 503 while 1,536 streams are open.",
+        )
         .segment::<u64>("id", "Number of the job")
         .query::<JobStreamQuery>()
         .returns_as::<String>(
@@ -77,6 +86,12 @@ fn describe_jobs(api: &mut Api) {
         .fails(&["NotValid", "NoToken", "NotFound", "NotNow"]);
 
     api.route("POST /api/jobs", "Start a job")
+        .with(
+            "description",
+            "409 if the `Idempotency-Key` was used with another body or its job was erased, a host's agent is too \
+             old, a host cannot get a named secret, or the action needs an agent on a host that has only SSH. 429 if \
+             more than 100,000 tasks would be open. After 503, repeat the request with the same key.",
+        )
         .query::<DryRunQuery>()
         .header::<RequestKey>(
             "Idempotency-Key",
@@ -97,6 +112,12 @@ fn describe_jobs(api: &mut Api) {
         "DELETE /api/jobs/{id}",
         "Erase an ended job with its logs. The key of its request stays in use",
     )
+    .with(
+        "description",
+        "409 if the job is open, ran an item of a batch, belongs to an open change of a service, or belongs to an \
+         update or patch that is open or can still be rolled back. Later requests with the `Idempotency-Key` of an \
+         erased job get 409.",
+    )
     .segment::<u64>("id", "Number of the job")
     .returns_nothing(204, "It is erased")
     .fails(COMMON_FAILURES)
@@ -106,6 +127,7 @@ fn describe_jobs(api: &mut Api) {
         "POST /api/jobs/{id}/cancel",
         "Cancel a job. Its commands end within some seconds",
     )
+    .with("description", "409 if the job has ended.")
     .segment::<u64>("id", "Number of the job")
     .returns::<JobView>(202, "The job")
     .fails(COMMON_FAILURES)
@@ -114,6 +136,12 @@ fn describe_jobs(api: &mut Api) {
     api.route(
         "POST /api/jobs/{id}/retry",
         "Start a new job for what an ended one did not do",
+    )
+    .with(
+        "description",
+        "409 if the job is open, was retried before, has nothing to retry, or belongs to an update, a patch, a \
+         service or a batch. Also 409 if a host was removed or cannot get a named secret, or another run of the job's \
+         schedule is open.",
     )
     .segment::<u64>("id", "Number of the job")
     .returns::<JobView>(202, "The new job")

@@ -43,7 +43,8 @@ use super::jobs::DryRunQuery;
 const DESCRIPTION: &str = "The API of the server, which runs jobs on hosts. Times are milliseconds since 1970. \
     Later releases may add fields to responses and values to their enums, so a client should accept unknown ones. \
     Any successful response may have headers `Hearsay-Warning`, each with a text for the user in percent-encoded \
-    UTF-8. Commas are encoded too, so joined headers split at commas.";
+    UTF-8. Commas are encoded too, so joined headers split at commas. A route that does not list `dry_run` refuses \
+    that parameter. A request that needs a row whose encryption key is missing gets 409 with the title `no key`.";
 
 /// The errors of most routes that need a role.
 const COMMON_FAILURES: &[&str] = &["NotValid", "NoToken", "NotAllowed", "NotNow"];

@@ -22,6 +22,11 @@ pub(super) fn describe(api: &mut Api) {
         "POST /api/patches",
         "Start a patch. If it fails on one host, all hosts are rolled back",
     )
+    .with(
+        "description",
+        "409 if the state of the hosts prevents it, as for an update, or if the patch that `like` names has tested \
+         nothing.",
+    )
     .query::<DryRunQuery>()
     .header::<RequestKey>(
         "Idempotency-Key",
@@ -42,6 +47,7 @@ pub(super) fn describe(api: &mut Api) {
         "POST /api/patches/{id}/cancel",
         "Stop a running patch, and roll it back. Running installations are not interrupted",
     )
+    .with("description", "409 if the patch has ended or is rolling back.")
     .segment::<u64>("id", "Number of the patch")
     .returns::<PatchView>(202, "The patch")
     .fails(COMMON_FAILURES)
@@ -50,6 +56,11 @@ pub(super) fn describe(api: &mut Api) {
     api.route(
         "POST /api/patches/{id}/rollback",
         "Roll back the latest SUCCESSFUL or INCONSISTENT patch of its hosts",
+    )
+    .with(
+        "description",
+        "409 if the patch is running, is rolled back already, changed no host or has `no_rollback`, or if another \
+         update or patch is in the way. A repeat during the rollback succeeds.",
     )
     .segment::<u64>("id", "Number of the patch")
     .query::<RollbackQuery>()

@@ -27,6 +27,11 @@ fn describe_schedules(api: &mut Api) {
         "POST /api/schedules",
         "Save a job, a patch or a sync. The account becomes its owner",
     )
+    .with(
+        "description",
+        "409 if the name is taken and `replace` is not set, or the server has 1,000 schedules. A replacement without \
+         the key `cron` keeps the times.",
+    )
     .query::<SaveScheduleQuery>()
     .body::<NewSchedule>()
     .returns::<ScheduleDetails>(200, "It has replaced another, or it is a dry run")
@@ -55,6 +60,10 @@ fn describe_schedules(api: &mut Api) {
         "PATCH /api/schedules/{name}",
         "Change parts of a schedule. Whoever changes its work or hosts becomes its owner",
     )
+    .with(
+        "description",
+        "409 if the same choice of hosts would reach further hosts with the rights of a new owner.",
+    )
     .segment::<Segment>("name", "Name of the schedule")
     .query::<DryRunQuery>()
     .body::<ScheduleEdit>()
@@ -78,12 +87,14 @@ fn describe_runs(api: &mut Api) {
         "POST /api/schedules/{name}/pause",
         "Pass over the due times, without events",
     )
+    .with("description", "409 if the schedule has no `cron`.")
     .segment::<Segment>("name", "Name of the schedule")
     .returns::<ScheduleView>(200, "The schedule")
     .fails(COMMON_FAILURES)
     .fails(&["NotFound", "Conflict"]);
 
     api.route("POST /api/schedules/{name}/resume", "Continue with the next due time")
+        .with("description", "409 if the schedule has no `cron`.")
         .segment::<Segment>("name", "Name of the schedule")
         .returns::<ScheduleView>(200, "The schedule")
         .fails(COMMON_FAILURES)
@@ -92,6 +103,11 @@ fn describe_runs(api: &mut Api) {
     api.route(
         "POST /api/schedules/{name}/run",
         "Start a run now, as a request of the owner",
+    )
+    .with(
+        "description",
+        "409 while the last run is open, if the `Idempotency-Key` was used with other values, or if the owner was \
+         removed. The work can also be refused as on its own route, such as for a missing secret.",
     )
     .segment::<Segment>("name", "Name of the schedule")
     .header::<String>(

@@ -18,8 +18,8 @@ pub(super) fn describe(api: &mut Api) {
     api.route("PUT /api/secrets/{name}", "Add a secret, or change its value")
         .with(
             "description",
-            "It needs the role admin in the secret's old and new clusters. Tasks that start later get the new \
-             value.",
+            "It needs the role admin in the secret's old and new clusters. Tasks that start later get the new value. \
+             409 if another request has just changed the secret.",
         )
         .segment::<Name>("name", "Its name")
         .body::<NewSecretValue>()
@@ -31,8 +31,8 @@ pub(super) fn describe(api: &mut Api) {
     api.route("DELETE /api/secrets/{name}", "Remove a secret")
         .with(
             "description",
-            "It needs the role admin in the secret's clusters. Tasks that need the secret then fail without \
-             running.",
+            "It needs the role admin in the secret's clusters. Tasks that need the secret then fail without running. \
+             409 if another request has just changed the secret.",
         )
         .segment::<Name>("name", "Its name")
         .returns_nothing(204, "It is gone")

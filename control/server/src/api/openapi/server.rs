@@ -16,6 +16,7 @@ use crate::store::statistics::TaskStatistics;
 
 pub(super) fn describe(api: &mut Api) {
     api.route("GET /api/events", "History, the oldest line first")
+        .with("description", "With `follow`, 503 while 1,536 streams are open.")
         .query::<EventFilter>()
         .returns::<Vec<Event>>(200, "Lines of history")
         .returns_as::<String>(200, "application/x-ndjson", "Lines of history")
@@ -44,6 +45,10 @@ pub(super) fn describe(api: &mut Api) {
     api.route(
         "POST /api/advice",
         "Ask the language model. A job that it proposes is not started",
+    )
+    .with(
+        "description",
+        "502 also if the model's answer is cut off. The request to the model is not repeated.",
     )
     .dry_run("The response has the request to the model, which is not sent.")
     .body::<Question>()

@@ -50,9 +50,15 @@ fn service_route<'a>(api: &'a mut Api, route: &str, summary: &str) -> Operation<
     operation
 }
 
+/// The causes of errors that all routes share that begin an operation.
+const REFUSALS: &str = "400 for an unknown setting, a wrong type, a broken template or a wrong number of hosts. \
+    409 if a busy service, an absent host, a host that has only SSH or a dependency prevents the operation, or the \
+    `Idempotency-Key` was used with another body.";
+
 /// Adds what all routes share that begin an operation.
 fn begins_operation(route: &mut Operation<'_>) {
     route
+        .with("description", REFUSALS)
         .dry_run("The response tells how the members' files would change, and nothing starts.")
         .header::<RequestKey>("Idempotency-Key", "The same key and body give the same operation.")
         .returns::<OperationPreview>(200, "With `dry_run`: the changes")
@@ -99,6 +105,10 @@ fn describe_reads(api: &mut Api) {
         .fails(&["NotFound", "Conflict", "TooLong", "TooMany", "NoRoom"]);
 
     service_route(api, "GET /password", "The password that was generated for a service")
+        .with(
+            "description",
+            "404 if the service has none. 409 if its secret is missing, unreadable or for other clusters.",
+        )
         .returns::<Password>(200, "The password that was generated for a service")
         .fails(&["NoToken", "NotAllowed", "NotFound", "Conflict", "NotNow"]);
 
@@ -125,13 +135,13 @@ fn describe_operations(api: &mut Api) {
 
     let description = "A member that is kept down starts only if `on` names it.";
     operation_route::<ServiceStart>(api, "POST /start", "Start the members that do not run")
-        .with("description", description)
+        .with("description", format!("{description} {REFUSALS}"))
         .body_is_optional();
 
     let description =
         "With `on`, each member stops only when safe.sh allows it, and stays down until a start with `on` names it.";
     operation_route::<ServiceRestart>(api, "POST /stop", "Stop all members, or keep some down")
-        .with("description", description)
+        .with("description", format!("{description} {REFUSALS}"))
         .body_is_optional();
 
     operation_route::<ServiceRestart>(api, "POST /restart", "Restart members, one at a time").body_is_optional();
@@ -148,6 +158,10 @@ fn describe_stacks(api: &mut Api) {
     api.route(
         "POST /api/stacks",
         "Add a stack from an artifact with its folder. It needs an admin of all clusters",
+    )
+    .with(
+        "description",
+        "409 if this version of the stack exists with other content.",
     )
     .body::<NewStack>()
     .returns::<StackView>(200, "The server had it already")

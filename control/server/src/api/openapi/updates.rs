@@ -26,6 +26,12 @@ pub(super) fn describe(api: &mut Api) {
         "POST /api/updates",
         "Start an update. If it fails on one host, all hosts are rolled back",
     )
+    .with(
+        "description",
+        "400 for an unknown artifact. 409 if the `Idempotency-Key` was used with another body, or a host is not \
+         connected, has just enrolled, has only SSH or too old an agent, is busy with a conflicting update or patch, \
+         or has the component in an inconsistent state.",
+    )
     .query::<DryRunQuery>()
     .header::<RequestKey>(
         "Idempotency-Key",
@@ -46,6 +52,7 @@ pub(super) fn describe(api: &mut Api) {
         "POST /api/updates/{id}/cancel",
         "Stop a running update, and roll it back. Running installations are not interrupted",
     )
+    .with("description", "409 if the update has ended or is rolling back.")
     .segment::<u64>("id", "Number of the update")
     .returns::<UpdateView>(202, "The update")
     .fails(COMMON_FAILURES)
@@ -54,6 +61,11 @@ pub(super) fn describe(api: &mut Api) {
     api.route(
         "POST /api/updates/{id}/rollback",
         "Roll back the latest SUCCESSFUL or INCONSISTENT update of a component",
+    )
+    .with(
+        "description",
+        "409 if the update is running, is rolled back already, changed no host or has `no_rollback`, or if another \
+         update or patch is in the way. A repeat during the rollback succeeds.",
     )
     .segment::<u64>("id", "Number of the update")
     .query::<RollbackQuery>()
@@ -64,6 +76,11 @@ pub(super) fn describe(api: &mut Api) {
     api.route(
         "POST /api/components/{name}/sync",
         "Bring new or lagging hosts to the latest successful release among some hosts",
+    )
+    .with(
+        "description",
+        "404 if no update of the component has succeeded on these hosts. 409 if their only release was rolled back, a \
+         new host would lack inherited options, or the state of the hosts prevents the update.",
     )
     .segment::<String>("name", "Name of the component")
     .query::<DryRunQuery>()

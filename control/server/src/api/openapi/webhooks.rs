@@ -21,6 +21,10 @@ pub(super) fn describe(api: &mut Api) {
     .fails(&["NoToken", "NotAllowed", "NotNow"]);
 
     api.route("POST /api/webhooks", "Add a webhook, which gets the events from now on")
+        .with(
+            "description",
+            "409 if the name is taken, or the server has 32 webhooks.",
+        )
         .body::<NewWebhook>()
         .returns::<WebhookView>(201, "The webhook, with its secret")
         .fails(COMMON_FAILURES)
