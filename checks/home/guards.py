@@ -99,6 +99,13 @@ def thermostat(scene: Scene) -> None:
     page.find("[data-name=nursery]")
     equal(home.module.get("/api/virtual"), saved, "the thermostat that was saved without a change")
 
+    # No device has a room, so only the thermostat says which thermometer belongs to the heater.
+    page.visit("heater")
+    page.see("What is plugged in?")
+    page.click("Heater")
+    page.click("Save guard")
+    page.see("Hall (Temperature) is above 26 °C", guard("heater-fire-protection"))
+
     page.enter(home.module, home.module.add_key("mia", "member"))
     page.see("mia", ".who")
     page.see("Heating", THERMOSTAT)

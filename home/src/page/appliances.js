@@ -1,6 +1,7 @@
 // The answers to “What is plugged in?”, each with the guard that it proposes.
 import { DAYS } from './drafts.js'
-import { pointsOf, thingOf, things } from './house.js'
+import { findPoint, pointsOf, thingOf, things } from './house.js'
+import { virtuals } from './stored.js'
 import { HOUR, MINUTE } from './texts.js'
 import { isThermometer } from './traits.js'
 
@@ -13,12 +14,24 @@ import { isThermometer } from './traits.js'
  * @property {(point: Point) => Record<string, any>} guard Returns fields of the API's JSON. `safe` is off by default.
  */
 
-/** Returns the condition that the point's room is too warm, if the room has a thermometer. @param {Point} point */
-function overheating(point) {
+/** Returns the thermometer of the thermostat that switches a heater, if one does. @param {Point} heater */
+function thermostatSensor(heater) {
+  const isHeater = ({ device, point }) => device === heater.device && point === heater.id
+  const { sensor } = virtuals.data.find(entry => entry.thermostat?.heaters.some(isHeater))?.thermostat ?? {}
+  return sensor && findPoint(sensor.device, sensor.point)
+}
+
+/** @param {Point} point */
+function roomSensor(point) {
   const own = thingOf(point.device)
   // A plug measures the temperature of its own relay.
   const neighbours = things.value.filter(thing => own.room && thing.room === own.room && thing !== own)
-  const sensor = neighbours.flatMap(pointsOf).find(it => isThermometer(it) && it.component === 'sensor' && !it.category)
+  return neighbours.flatMap(pointsOf).find(it => isThermometer(it) && it.component === 'sensor' && !it.category)
+}
+
+/** Returns the condition that the heater's room is too warm, if a thermometer is known. @param {Point} heater */
+function overheating(heater) {
+  const sensor = thermostatSensor(heater) ?? roomSensor(heater)
   return sensor ? [{ device: sensor.device, point: sensor.id, above: sensor.unit === '°F' ? 79 : 26 }] : []
 }
 

@@ -39,7 +39,8 @@ function offValue(point) {
   return point.options?.find(option => option === 'off' || option === 'close') ?? firstValue(point)
 }
 
-// Edits `guard`, or makes a new one, which may begin with a `point` and its `appliance`. The place must be loaded.
+// Edits `guard`, or makes a new one, which may begin with a `point` and its `appliance`. The place and the virtual
+// points must be loaded.
 export const GuardForm = {
   components: {
     ConditionFields, DurationField, Field, FieldsetList, GuardSentence, PointPicker, PrerequisiteFields, SaveForm,

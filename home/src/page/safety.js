@@ -1,12 +1,12 @@
 // The page “Safety”: the gaps in the home's protection, and its guards. #/safety/edit/NAME opens a guard's form, and
 // #/safety/new/DEVICE/POINT/APPLIANCE that of a new one. Its last three words are optional.
-import { computed, watch } from './vendor/vue.js'
+import { computed, ref, watch } from './vendor/vue.js'
 import { canChangeGuards, canChangeSettings, sentence, session } from './api.js'
 import { Collection } from './collection.js'
 import { GuardForm } from './guard-form.js'
 import { GuardDetails, GuardTag, LiftButton, newGuardLink, useGuards } from './guards.js'
 import { findPoint } from './house.js'
-import { findings, guards, place, useCurrent } from './stored.js'
+import { findings, guards, place, useCurrent, virtuals } from './stored.js'
 import { deviceLink } from './texts.js'
 import { virtualId } from './traits.js'
 import { More, Problem, usePaging } from './widgets.js'
@@ -63,15 +63,21 @@ export const Safety = {
   setup({ words: [verb, device, point, appliance] }) {
     useGuards()
     useCurrent(place)
-    return { guards, place, preset: verb === 'new' ? { point: findPoint(device, point), appliance } : {} }
+    const isVirtualsCurrent = ref(false)
+    // A heater's guard is proposed only once, so the list must not be an old one.
+    virtuals.load().then(() => { isVirtualsCurrent.value = true })
+
+    const preset = verb === 'new' ? { point: findPoint(device, point), appliance } : {}
+    return { guards, place, virtuals, isVirtualsCurrent, preset }
   },
   template: `
     <collection title="Safety" noun="guard" :list="guards" :words="words" address="#/safety" is-guard>
       A guard keeps a heater off or the water closed, whatever rules, people and buttons do.
       <template #top><findings /></template>
       <template #form="{ entry, close }">
-        <guard-form v-if="place.data" :guard="entry" v-bind="preset" :close="close" />
-        <problem v-else :text="place.failure" />
+        <guard-form v-if="place.data && virtuals.data && isVirtualsCurrent" :guard="entry" v-bind="preset"
+          :close="close" />
+        <problem v-else :text="place.failure || virtuals.failure" />
       </template>
       <template #tag="{ entry }"><guard-tag :name="entry.name" /></template>
       <template #entry="{ entry }"><guard-details :guard="entry" /></template>

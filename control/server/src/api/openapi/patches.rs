@@ -38,7 +38,7 @@ pub(super) fn describe(api: &mut Api) {
     .fails(COMMON_FAILURES)
     .fails(&["Conflict", "TooLong", "TooMany"]);
 
-    api.route("GET /api/patches/{id}", "An patch with its hosts")
+    api.route("GET /api/patches/{id}", "A patch with its hosts")
         .segment::<u64>("id", "Number of the patch")
         .returns::<PatchView>(200, "The patch")
         .fails(&["NotValid", "NoToken", "NotFound", "NotNow"]);
