@@ -26,6 +26,8 @@ from lib.harness import Failure, prepare_process
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 LINKED_FOLDERS = ("examples", "experiments", "packaging")
+# The commands of the pages for developers build and test the repository, and are left out.
+PAGES = ("README.md", "docs/*.md", "docs/lab/*.md", "docs/library/*.md", "docs/control/*.md", "docs/home/*.md")
 RETRY_SECONDS = 60
 
 
@@ -86,7 +88,7 @@ def main() -> None:
     prepare_process()
 
     in_all: Counter[str] = Counter()
-    for path in arguments.pages or [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/**/*.md"))]:
+    for path in arguments.pages or [path for pattern in PAGES for path in sorted(REPOSITORY.glob(pattern))]:
         start = time.monotonic()
         try:
             results = run_page(path, arguments.programs.resolve(), arguments.show)
