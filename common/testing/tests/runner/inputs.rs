@@ -9,9 +9,6 @@ use crate::{can_run, repository, run};
 /// They run all tests, some of which read the manual.
 const WHOLE_SUITE: [&str; 2] = ["sizes/full", "stock/tests"];
 
-/// It runs the examples of all pages, with the programs of all products.
-const BOOK: &str = "book/examples";
-
 /// The output of `.ci/long --inputs`: lines of `CHECK: INPUT`.
 static INPUTS: LazyLock<String> = LazyLock::new(|| long("--inputs"));
 
@@ -45,15 +42,17 @@ fn a_page_makes_only_its_readers_due() {
         return;
     }
 
-    assert_eq!(readers("docs/library/tls.md"), ["agent/tls", BOOK].into());
-    assert_eq!(readers("docs/control/ftp.md"), ["integrations/ftp", BOOK].into());
-    assert_eq!(readers("docs/home/kubernetes.md"), ["provider/kubernetes", BOOK].into());
+    let outside_the_book = |page| Vec::from_iter(readers(page).into_iter().filter(|check| area(check) != "book"));
+    assert_eq!(outside_the_book("docs/library/tls.md"), ["agent/tls"]);
+    assert_eq!(outside_the_book("docs/control/ftp.md"), ["integrations/ftp"]);
+    assert_eq!(outside_the_book("docs/home/kubernetes.md"), ["provider/kubernetes"]);
+    assert_eq!(readers("docs/lab/plans.md"), ["book/browser", "book/examples"].into());
     assert_eq!(
         readers("gossip-core/docs/guide.md"),
         ["build/rustdoc", "upgrade/interfaces"].into()
     );
     assert_eq!(readers("ARCHITECTURE.md"), [].into());
-    assert_eq!(due_after(|input| input.starts_with("docs/dev/design/")), [].into());
+    assert_eq!(readers("docs/dev/design/lab.md"), ["book/browser"].into());
 }
 
 #[test]
@@ -91,11 +90,12 @@ fn the_core_makes_all_checks_due_that_link_it() {
 
     let all = due_after(|_| true);
     let due = readers("gossip-core/src/lib.rs");
-    // Two read only manifests, and the others test only the cores of the control plane and of the home.
+    // These read only the book or manifests, or test only the cores of the control plane and of the home.
     let others: Vec<&str> = all.difference(&due).copied().collect();
     assert_eq!(
         others,
         [
+            "book/browser",
             "build/licences",
             "control/seeds",
             "home/dependencies",
