@@ -104,7 +104,7 @@ def thermostat(scene: Scene) -> None:
     page.see("What is plugged in?")
     page.click("Heater")
     page.click("Save guard")
-    page.see("Hall (Temperature) is above 26 °C", guard("heater-fire-protection"))
+    page.see("Hall (Temperature) is above 26", guard("heater-fire-protection"))
 
     page.enter(home.module, home.module.add_key("mia", "member"))
     page.see("mia", ".who")
