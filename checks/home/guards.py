@@ -99,13 +99,6 @@ def thermostat(scene: Scene) -> None:
     page.find("[data-name=nursery]")
     equal(home.module.get("/api/virtual"), saved, "the thermostat that was saved without a change")
 
-    # No device has a room, so only the thermostat says which thermometer belongs to the heater.
-    page.visit("heater")
-    page.see("What is plugged in?")
-    page.click("Heater")
-    page.click("Save guard")
-    page.see("Hall (Temperature) is above 26", guard("heater-fire-protection"))
-
     page.enter(home.module, home.module.add_key("mia", "member"))
     page.see("mia", ".who")
     page.see("Heating", THERMOSTAT)
@@ -182,6 +175,22 @@ def leak(scene: Scene) -> None:
     page.look_twice("guard-lifted")
     page.click("End the lift")
     home.awaits(MAINS, "closed", "open", "closed")
+
+
+def proposed_limit(scene: Scene) -> None:
+    """the guard that is proposed for a heater without a room has a limit at its thermostat's thermometer"""
+    page, _ = begin(scene)
+    page.wish("Thermostat", {"name": "Nursery", "thermostat.sensor.device": "Hall"})
+    page.fill({"thermostat.heaters[0].device": "Heater"})
+    page.click("Save thermostat")
+    page.find("[data-name=nursery]")
+
+    page.visit("heater")
+    page.see("What is plugged in?")
+    page.click("Heater")
+    page.look_twice("form-proposed")
+    page.click("Save guard")
+    page.see("Hall (Temperature) is above 26", guard("heater-fire-protection"))
 
 
 def longest_time(scene: Scene) -> None:
@@ -269,4 +278,4 @@ def through_provider(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(thermostat, leak, longest_time, gaps, through_provider)
+    main(thermostat, proposed_limit, leak, longest_time, gaps, through_provider)
