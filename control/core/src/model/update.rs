@@ -94,7 +94,7 @@ struct RequestFields {
     #[serde(default)]
     shared: Vec<String>,
     /// With `into`: true insists on the owners that a tar archive names, and false gives all files to the agent's user.
-    /// By default the owners are kept, unless all files are public and have one owner whom the host does not know.
+    /// By default the owners are kept, unless all files are public and have one owner that is unknown on the host.
     keep_owners: Option<bool>,
     /// Archives: start the new version without the files that programs have written into the old release, and without
     /// shared data that is gone. Default: false, so that the update fails instead.

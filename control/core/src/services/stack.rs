@@ -173,7 +173,7 @@ pub struct Role {
     /// `stop_signal`. Needs `max = 1`, `promote.sh` and format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
-    /// What a member with empty storage does to the others, which decides how lost storage is repaired. With `copies`
+    /// The effect of a member with empty storage on others. It decides how lost storage is repaired. With `copies`
     /// it copies their data. With `votes` it does so too, unless the empty members of its role are a majority. With
     /// `leads` the others follow it, and drop their data. Needs format 4.
     ///
