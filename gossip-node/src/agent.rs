@@ -14,9 +14,9 @@ use crate::driver::{AgentPhase, Counters};
 use crate::handle::Handle;
 use crate::history::{Events, HistoryReader};
 use crate::news::INTRODUCTION_TIMEOUT;
-use crate::queries::RequestSource;
+use crate::requests::Inbox;
 use crate::socket::receive_buffer_overflows;
-use crate::{Driver, Error, Member, members};
+use crate::{Driver, Error, Member, Target, members};
 
 /// The maximum time to wait for the driver to finish when the agent leaves or stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ pub struct Agent {
     /// The access to the agent's history.
     pub(crate) reader: HistoryReader,
     /// The access to the requests that wait for the application.
-    pub(crate) request_source: RequestSource,
+    pub(crate) inbox: Inbox,
     address: SocketAddr,
     /// A channel that closes when the agent has ended.
     pub(crate) ended: watch::Receiver<()>,
@@ -45,7 +45,7 @@ impl Agent {
     pub(crate) fn new(
         handle: Handle,
         reader: HistoryReader,
-        request_source: RequestSource,
+        inbox: Inbox,
         address: SocketAddr,
         ended: watch::Receiver<()>,
     ) -> Self {
@@ -53,7 +53,7 @@ impl Agent {
             handle,
             publish_locks: Arc::default(),
             reader,
-            request_source,
+            inbox,
             address,
             ended,
         }
@@ -70,7 +70,7 @@ impl Agent {
     /// entry that is still kept.
     #[must_use]
     pub fn events(&self, after: Option<u64>) -> Events {
-        Events::new(self.reader.clone(), after, self.handle.clone())
+        Events::new(self.reader.clone(), after, self.inbox.clone(), self.handle.clone())
     }
 
     /// Returns the number of the newest entry in the history.
@@ -91,14 +91,14 @@ impl Agent {
         Ok(members.into_iter().map(|(member, _)| member).collect())
     }
 
-    /// Returns the generation of a member, which is given by name or address. The generation rises with each restart
-    /// that the cluster notices, and after 256 refuted suspicions. It can begin at 0 again once all members have
+    /// Returns the generation of a member. The generation rises with each restart that
+    /// the cluster notices, and after 256 refuted suspicions. It can begin at 0 again once all members have
     /// forgotten the address.
     ///
     /// # Errors
     /// Fails if the member is unknown.
-    pub async fn generation(&self, member: &str) -> Result<u32, Error> {
-        let member = member.to_owned();
+    pub async fn generation(&self, member: impl Into<Target>) -> Result<u32, Error> {
+        let member = member.into();
         let prefer_live = true;
         self.with(move |driver| Ok(driver.origin(driver.find_member(&member, prefer_live)?).generation))
             .await?
@@ -130,12 +130,12 @@ impl Agent {
         Ok(counters)
     }
 
-    /// Removes a dead member, which is given by name or address. All members then list it as having left.
+    /// Removes a dead member. All members then list it as having left.
     ///
     /// # Errors
     /// Fails if the member is unknown or not dead.
-    pub async fn remove(&self, member: &str) -> Result<(), Error> {
-        let member = member.to_owned();
+    pub async fn remove(&self, member: impl Into<Target>) -> Result<(), Error> {
+        let member = member.into();
         let remove = move |driver: &mut Driver| {
             let prefer_live = false;
             let member = driver.find_member(&member, prefer_live)?;

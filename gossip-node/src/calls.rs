@@ -46,23 +46,23 @@ pub(crate) enum Service {
     /// Returns one page of the members and states that the agent knows. Number 4 is skipped because state replication
     /// uses it.
     Inventory = 5,
-    /// Receives a part of a long response, or of an error, for a request that was made with `Agent::ask`.
-    Response = 6,
+    /// At an agent of release 0.1.4, makes one of its requests fail. Later agents do not offer it.
+    OlderRequestError = 6,
     /// Forgets a member that is dead or has left.
     Forget = 7,
-    /// Receives a part of a long request's payload, or of a message that may be relayed.
+    /// Receives a part of a message that may be relayed.
     Upload = 8,
     /// Says whether the agent has seen the caller's tags and state.
     Seen = 9,
+    // The packets of requests have the number 10.
 }
 
 impl Service {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 7] = [
         Self::Hello,
         Self::Tags,
         Self::Keys,
         Self::Inventory,
-        Self::Response,
         Self::Forget,
         Self::Upload,
         Self::Seen,
@@ -70,7 +70,7 @@ impl Service {
 
     /// Returns true if the calls carry the parts of something long, for which an application waits.
     const fn carries_parts(self) -> bool {
-        matches!(self, Self::Response | Self::Upload)
+        matches!(self, Self::Upload)
     }
 
     /// Returns true if a repeated request gets the earlier response, instead of being served again.
@@ -183,13 +183,14 @@ impl Agent {
     /// Calls a service of a live member or of this agent, and returns the response.
     ///
     /// After [`Error::NoResponse`], the request may still have been served.
-    pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
+    pub(crate) async fn call_service(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
         self.handle.downgrade().call(to, service, payload).await
     }
 }
 
 impl WeakHandle {
-    /// Does the work of [`Agent::call`]: repeats the request until the response arrives or the attempts are used up.
+    /// Does the work of [`Agent::call_service`]: repeats the request until the response arrives or the attempts are
+    /// used up.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
         let begin = move |driver: &mut Driver| {
             (
@@ -252,9 +253,7 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
             (Some(response), _) => response,
             (None, Service::Hello) => versions::hello_response(),
             (None, Service::Inventory) => agent.with(move |driver| driver.serve_inventory(&payload)).await?,
-            (None, Service::Response) => {
-                PartReply::encode(agent.with(move |driver| driver.on_response_part(from, payload)).await?)
-            }
+            (None, Service::OlderRequestError) => continue,
             (None, Service::Upload) => {
                 PartReply::encode(agent.with(move |driver| driver.on_upload_part(from, payload)).await?)
             }

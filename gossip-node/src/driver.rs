@@ -23,6 +23,7 @@ use crate::leave::Leaving;
 use crate::network::Network;
 use crate::news::ReportingState;
 use crate::queries::Queries;
+use crate::requests::RequestDriver;
 use crate::socket::{DATAGRAM_MAX, receive_buffer_overflows};
 use crate::stamp::LamportClock;
 use crate::state::Replication;
@@ -70,9 +71,10 @@ pub struct Driver {
     pub(crate) reporting: ReportingState,
     /// The queries in progress, both this agent's own and those of other members.
     pub(crate) queries: Queries,
+    pub(crate) requests: RequestDriver,
     /// The internal remote procedure calls between agents that are in progress.
     pub(crate) calls: Calls,
-    /// The payloads and messages that other members send in parts.
+    /// The messages that other members send in parts.
     pub(crate) uploads: UploadStore,
     /// Tags that do not fit into a member's gossiped metadata, and are fetched separately.
     pub(crate) long_tags: LongTags,
@@ -108,6 +110,8 @@ pub(crate) struct DriverParts {
     pub(crate) exposure: Exposure,
     /// True if the node was restored from a snapshot with other members.
     pub(crate) has_former_members: bool,
+    /// A random number, from which the links of requests get their ids.
+    pub(crate) first_link: u64,
     pub(crate) state: Replication,
     #[cfg(feature = "long-messages")]
     pub(crate) long: crate::long::LongMessages,
@@ -127,7 +131,14 @@ pub(crate) enum AgentPhase {
 impl Driver {
     pub(crate) fn new(node: Node<SocketAddr>, network: Network, parts: DriverParts) -> Self {
         let DriverParts {
-            hook, time, wall, config, keyring, state, tasks, ..
+            mut hook,
+            time,
+            wall,
+            config,
+            keyring,
+            state,
+            tasks,
+            ..
         } = parts;
         let mut long_tags = LongTags::default();
         if let Some(me) = node.member(&node.local()) {
@@ -135,6 +146,7 @@ impl Driver {
         }
 
         let mut driver = Self {
+            requests: RequestDriver::new(hook.clock(time.now()), node.local(), parts.first_link),
             node,
             warnings: network.warnings.clone(),
             network,
@@ -204,6 +216,10 @@ impl Driver {
                         has_callers = false;
                         self.begin_handover();
                     }
+                },
+                Some(action) = self.requests.actions.recv() => {
+                    let now = self.now();
+                    self.on_request_action(now, action);
                 }
             }
 
@@ -270,6 +286,7 @@ impl Driver {
         // These pings are queries that the agent answers itself, not the protocol's probes.
         self.answer_pings();
         self.close_queries();
+        let requests_due = self.serve_requests(now);
         self.continue_handover(now);
         self.warn_of_missed_events(now);
         self.introduce_overdue(now);
@@ -279,6 +296,7 @@ impl Driver {
         let state_due = self.serve_state(now);
         let deadlines = [
             state_due,
+            requests_due,
             self.node.poll_timeout(),
             self.hook.poll_timeout(),
             self.introduction_due(),
@@ -312,6 +330,7 @@ impl Driver {
                 self.network.seed_book.just_left.push(addr);
             }
             self.pass_event_to_replicator(at, &event);
+            self.pass_event_to_requests(at, &event);
             self.on_event(at, event);
         }
 
@@ -365,6 +384,7 @@ impl Driver {
             .iter()
             .chain(socket)
             .chain(self.network.counters())
+            .chain(self.requests.counters())
             .chain(self.state.counters());
         #[cfg(feature = "long-messages")]
         let all = all.chain(self.long_messages.counters());

@@ -69,17 +69,25 @@ pub enum Error {
     /// Some members have not seen this agent's state or tags. The string names them, with a remedy.
     #[error("not seen yet by {0}")]
     NotSeen(String),
-    /// The member answered a request with an error, or it left or died before it responded.
+    /// The member's handler has answered a request with an error.
     #[error("the request failed at {member}: {reason}")]
     RequestFailed {
         /// Name of the member.
         member: String,
-        /// The error text from the member's application, or another cause of the failure.
+        /// The handler's error.
         reason: String,
     },
     /// The member with this name has received a request, but its response has not arrived in time.
     #[error("{0} received the request, but did not respond in time: check that a handler runs there, or wait longer")]
     Unanswered(String),
+    /// The request to this member may have run, but has no response.
+    #[error("the request to {member} may have run: {reason}")]
+    Unfinished {
+        /// Name of the member.
+        member: String,
+        /// The cause, such as the member's death.
+        reason: String,
+    },
     /// The member with this name runs a release that this one does not work with.
     #[error("{0} runs an older release: upgrade it to {RELEASE_MIN} or later")]
     OldMember(String),
@@ -101,7 +109,7 @@ pub enum Error {
     #[error("this agent has no room for the state of {0}: raise state_memory")]
     StateMissing(String),
     /// A long message or a request did not reach the member's application, so it is safe to repeat.
-    #[error("the message to {member} was not delivered: {reason}")]
+    #[error("not delivered to {member}: {reason}")]
     NotDelivered {
         /// Name of the receiver.
         member: String,

@@ -37,6 +37,11 @@ impl Handle {
         self.0.closed().await;
     }
 
+    /// Waits for a reply from the driver. Returns `None` if the agent has ended without one.
+    pub(crate) async fn wait_for_reply<R>(&self, reply: oneshot::Receiver<R>) -> Option<R> {
+        wait_for_reply(&self.0, reply).await
+    }
+
     /// Runs `function` in the driver's task and returns its result, or `Error::Ended` if the agent has ended.
     pub(crate) async fn with<R: Send + 'static>(
         &self,
@@ -45,7 +50,7 @@ impl Handle {
         let (sender, receiver) = oneshot::channel();
         let call: DriverCall = Box::new(move |driver| drop(sender.send(function(driver))));
         self.0.send(call).await.map_err(|_| Error::Ended)?;
-        wait_for_reply(&self.0, receiver).await.ok_or(Error::Ended)
+        self.wait_for_reply(receiver).await.ok_or(Error::Ended)
     }
 }
 

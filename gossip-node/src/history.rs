@@ -3,10 +3,13 @@
 //!
 //! Each reader has its own cursor into the log. The driver therefore never waits when it appends a line, and a slow
 //! reader costs no memory. A reader that falls too far behind gets a gap in place of the lines that it missed.
+//!
+//! A listed request only takes a number here. Readers find it in the inbox, for as long as it is open.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -18,6 +21,7 @@ use tokio::sync::watch;
 
 use crate::handle::Handle;
 use crate::pending::Pending;
+use crate::requests::{Access, Inbox, RequestFilter};
 use crate::roster::MemberRecord;
 use crate::wall::WallClock;
 use crate::{Origin, Stamp, Tags};
@@ -27,13 +31,6 @@ const LINES_MAX: usize = 4096;
 /// The maximum memory that the kept lines take, in bytes.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The size above which a line is *long*. Only a request with an uploaded payload gets that large, unless datagrams are
-/// configured to be very long.
-const LONG_LINE_BYTES_MIN: usize = 4 << 10;
-/// The maximum memory that the long requests take, in bytes. They are limited separately, because a few of them would
-/// otherwise displace all events. Older ones than these have been answered or have timed out.
-const LONG_BYTES_MAX: usize = crate::uploads::LONG_REQUESTS_MEMORY_MAX + (64 << 10);
-
 /// The first line's number is the start time in milliseconds multiplied by this factor. A restarted agent therefore
 /// reuses numbers only if its previous run averaged more than this many lines per millisecond.
 const NUMBERS_PER_MILLISECOND: u64 = 1000;
@@ -42,7 +39,7 @@ const NUMBERS_PER_MILLISECOND: u64 = 1000;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Event {
-    /// The entry's number. Numbers are consecutive, and a restarted agent begins with a higher one.
+    /// The entry's number. Numbers rise, also across a restart of the agent.
     pub id: u64,
     /// The time at which the entry was appended, in milliseconds since 1970.
     pub at: u64,
@@ -237,10 +234,10 @@ struct HistoryLog {
     /// For each member, the number of the line that reported its present process as alive.
     arrivals: BTreeMap<SocketAddr, u64>,
     wall: WallClock,
-    /// The approximate memory of the lines in `kept`, without the long requests.
+    /// The approximate memory of the lines in `kept`.
     bytes: usize,
-    /// The approximate memory of the long requests in `kept`.
-    long_bytes: usize,
+    /// The number after the last line that was dropped.
+    oldest_id: u64,
     /// The number of the first line since the agent's start.
     first_id: u64,
     /// Number of the next line.
@@ -259,7 +256,7 @@ impl History {
             arrivals: BTreeMap::new(),
             wall,
             bytes: 0,
-            long_bytes: 0,
+            oldest_id: first,
             first_id: first,
             next_id: first,
         };
@@ -272,6 +269,16 @@ impl History {
     /// Appends a line and returns its number. The oldest lines are dropped if the history is full.
     pub(crate) fn push(&self, who: String, sender: Origin, stamp: Stamp, what: EventKind) -> u64 {
         self.append(lock(&self.lines), who, sender, stamp, what)
+    }
+
+    pub(crate) fn next_id(&self) -> u64 {
+        lock(&self.lines).next_id
+    }
+
+    /// Leaves the next number to a request that is in the inbox, and wakes the readers.
+    pub(crate) fn skip_id(&self) {
+        lock(&self.lines).next_id += 1;
+        self.appended.send_replace(());
     }
 
     /// Appends a line about a member. Readers see it and the member's new record at the same time.
@@ -335,15 +342,15 @@ impl History {
             what,
         };
         lines.next_id += 1;
-        *lines.budget_of(&event) += memory_size(&event);
+        lines.bytes += memory_size(&event);
         lines.kept.push_back(Arc::new(event));
-        lines.drop_long_requests();
 
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
             let Some(oldest) = lines.kept.pop_front() else {
                 break;
             };
-            *lines.budget_of(&oldest) -= memory_size(&oldest);
+            lines.bytes -= memory_size(&oldest);
+            lines.oldest_id = oldest.id + 1;
         }
 
         drop(lines);
@@ -373,7 +380,7 @@ impl HistoryReader {
         let lines = lock(&self.lines);
         match after {
             None => lines.next_id,
-            Some(0) => lines.oldest_id(),
+            Some(0) => lines.oldest_id,
             Some(after) => after.saturating_add(1),
         }
     }
@@ -408,58 +415,39 @@ impl HistoryReader {
         lines.members.iter().map(row).collect()
     }
 
-    /// Returns the line at `cursor`, or a gap if that line is not kept, and advances the cursor. Returns `None` if the
-    /// line has not been written yet.
-    fn read(&self, cursor: &mut u64) -> Option<Event> {
+    /// Returns the first entry from `cursor` on, or a gap if lines there were dropped, and advances the cursor.
+    /// `read_request` looks for a request among the numbers that have no line.
+    fn read(&self, cursor: &mut u64, read_request: impl FnOnce(&mut Range<u64>) -> Option<Event>) -> Option<Event> {
         let lines = lock(&self.lines);
-        let oldest = lines.oldest_id();
+        let oldest = lines.oldest_id;
 
-        if (oldest..=lines.next_id).contains(cursor) {
-            let event = Arc::clone(lines.kept.get(usize::try_from(*cursor - oldest).ok()?)?);
-            drop(lines);
-            *cursor += 1;
-            return Some(Arc::unwrap_or_clone(event));
+        if !(oldest..=lines.next_id).contains(cursor) {
+            // A cursor outside the numbers of this run comes from an earlier run, so the size of the gap is unknown.
+            // That includes a cursor in the future, if the clock of the earlier run was ahead.
+            let missed = (lines.first_id..oldest).contains(cursor).then(|| oldest - *cursor);
+            *cursor = oldest;
+            return Some(Event::without_sender(
+                oldest - 1,
+                lines.wall.now_ms(),
+                EventKind::Gap { missed },
+            ));
         }
 
-        // A cursor outside the numbers of this run comes from an earlier run, so the size of the gap is unknown. That
-        // includes a cursor in the future, if the clock of the earlier run was ahead.
-        let missed = (lines.first_id..oldest).contains(cursor).then(|| oldest - *cursor);
-        *cursor = oldest;
-        Some(Event::without_sender(
-            oldest - 1,
-            lines.wall.now_ms(),
-            EventKind::Gap { missed },
-        ))
-    }
-}
+        let line = lines
+            .kept
+            .get(lines.kept.partition_point(|line| line.id < *cursor))
+            .cloned();
+        let mut without_lines = *cursor..line.as_ref().map_or(lines.next_id, |line| line.id);
+        drop(lines);
 
-impl HistoryLog {
-    /// Returns the total that the memory of a line counts towards.
-    fn budget_of(&mut self, event: &Event) -> &mut usize {
-        if is_long_request(event) {
-            &mut self.long_bytes
-        } else {
-            &mut self.bytes
-        }
-    }
-
-    /// Replaces the oldest long requests by gaps, while they take too much memory.
-    fn drop_long_requests(&mut self) {
-        let mut long_requests = self.kept.iter_mut().filter(|event| is_long_request(event));
-        while self.long_bytes > LONG_BYTES_MAX
-            && let Some(event) = long_requests.next()
+        if !without_lines.is_empty()
+            && let Some(request) = read_request(&mut without_lines)
         {
-            let gap = Event::without_sender(event.id, event.at, EventKind::Gap { missed: Some(1) });
-            self.long_bytes -= memory_size(event);
-            self.bytes += memory_size(&gap);
-
-            *event = Arc::new(gap);
+            *cursor = without_lines.start;
+            return Some(request);
         }
-    }
-
-    /// Returns the number of the oldest line that is kept, or the next line's number if none is kept.
-    fn oldest_id(&self) -> u64 {
-        self.next_id - self.kept.len() as u64
+        *cursor = without_lines.end + u64::from(line.is_some());
+        line.map(Arc::unwrap_or_clone)
     }
 }
 
@@ -470,24 +458,39 @@ pub struct Events {
     reader: HistoryReader,
     /// The cursor: the number of the next line to return.
     cursor: u64,
+    inbox: Inbox,
+    requests: RequestFilter,
     /// The wait for a new line in `poll_next`. It resolves to false when the agent has ended.
     waiting: Pending<bool>,
     _handle: Handle,
 }
 
 impl Events {
-    pub(crate) fn new(reader: HistoryReader, after: Option<u64>, handle: Handle) -> Self {
+    pub(crate) fn new(reader: HistoryReader, after: Option<u64>, inbox: Inbox, handle: Handle) -> Self {
         Self {
             cursor: reader.initial_cursor(after),
             reader,
+            inbox,
+            requests: RequestFilter::for_all(Access::Show),
             waiting: Pending::default(),
             _handle: handle,
         }
     }
 
+    /// Sets what this reader does with requests. By default it is shown all, and may answer them.
+    pub(crate) fn with_requests(self, requests: RequestFilter) -> Self {
+        Self { requests, ..self }
+    }
+
+    /// Makes this reader skip requests, for a watch that follows only the members.
+    pub(crate) fn without_requests(self) -> Self {
+        self.with_requests(RequestFilter::for_all(Access::Ignore))
+    }
+
     /// Returns the next line if there is one already.
     pub(crate) fn try_next(&mut self) -> Option<Event> {
-        self.reader.read(&mut self.cursor)
+        self.reader
+            .read(&mut self.cursor, |numbers| self.inbox.read(numbers, &self.requests))
     }
 
     /// Skips all lines so far, and returns the member list that results from them.
@@ -545,10 +548,6 @@ impl Stream for Events {
     }
 }
 
-fn is_long_request(event: &Event) -> bool {
-    matches!(&event.what, EventKind::Query { payload, .. } if payload.len() > LONG_LINE_BYTES_MIN)
-}
-
 /// Returns the approximate memory of a line, in bytes.
 fn memory_size(event: &Event) -> usize {
     size_of::<Event>() + event.who.len() + event.what.heap_size()
@@ -576,7 +575,7 @@ mod tests {
     fn read(reader: &HistoryReader, after: Option<u64>) -> Vec<Result<u64, Option<u64>>> {
         let mut next = reader.initial_cursor(after);
         let first = lock(&reader.lines).first_id;
-        std::iter::from_fn(|| reader.read(&mut next))
+        std::iter::from_fn(|| reader.read(&mut next, |_| None))
             .map(|event| match event.what {
                 EventKind::Gap { missed } => Err(missed),
                 _ => Ok(event.id - first),

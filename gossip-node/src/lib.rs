@@ -32,6 +32,7 @@
 // to one member.
 //
 // For applications, `publish` sends events and leaves the cluster, and `stamp` gives events their Lamport times.
+// `requests` has the calls to one member, `queries` the questions to many, and `target` the ways to name a member.
 // `history` is the log of what has happened, and `roster` lists the members as that log has reported them. `state`
 // replicates each member's keys and values, and `sync` waits until the agent knows what the cluster knew.
 //
@@ -39,7 +40,7 @@
 // network for tests, `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
 //
 // `owners` tells who owns a key, and `seen` waits until the others have this agent's writes. `parts` splits what does
-// not fit into a datagram, and `uploads` uses it for long requests and relayed messages. `exposure` refuses an
+// not fit into a datagram, and `uploads` uses it for relayed messages. `exposure` refuses an
 // agent that anybody could join, and `data_folder` keeps a second agent out of the first one's folder.
 mod address;
 mod agent;
@@ -79,6 +80,7 @@ mod queries;
 mod reload;
 #[doc(hidden)]
 pub mod reply;
+mod requests;
 mod roster;
 mod seeds;
 mod seen;
@@ -94,6 +96,7 @@ mod sync;
 mod tags;
 #[cfg(feature = "serf")]
 mod tags_file;
+mod target;
 mod timer;
 #[cfg(feature = "tls")]
 pub mod tls;
@@ -127,8 +130,9 @@ pub use members::{Member, Origin, State};
 pub use memory::{MemoryNetwork, MemoryTransport};
 pub use messages::SendOptions;
 pub use owners::{DRAINING_TAG, OwnerWatch, Owners};
-pub use queries::{Answer, Answers, Query, REQUEST_MAX, RESPONSE_MAX, Request, Requests};
+pub use queries::{Answer, Answers, Query};
 pub use reload::Reloaded;
+pub use requests::{CALL_TIMEOUT, Call, CallError, REQUEST_MAX, RESPONSE_MAX, Request, Requests};
 pub use roster::{MemberChange, MemberWatch};
 #[doc(hidden)]
 pub use serf_settings::SerfSettings;
@@ -136,6 +140,7 @@ pub use serf_settings::SerfSettings;
 pub use socket::receive_buffer_overflows;
 pub use stamp::Stamp;
 pub use state::{StateChange, StateEntry, StateLag, StateList, StateWatch};
+pub use target::Target;
 #[doc(hidden)]
 pub use timer::{Time, Timer};
 pub use transport::Transport;

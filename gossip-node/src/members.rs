@@ -1,4 +1,4 @@
-//! The public view of the cluster's members, and the lookup of a member by its name or address.
+//! The public view of the cluster's members.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,9 +6,8 @@ use std::time::Duration;
 use gossip_core::MemberState;
 use serde::{Deserialize, Serialize};
 
-use crate::config::parse_address;
 use crate::frame::Metadata;
-use crate::{Driver, Error, Tags};
+use crate::{Driver, Tags};
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,43 +98,6 @@ impl Driver {
         Origin {
             address,
             generation: self.node.member(&address).map_or(0, |member| member.life()),
-        }
-    }
-
-    /// Returns the address of the member with this name or address.
-    ///
-    /// If several members have the name, `prefer_live` chooses between the live ones and those that are dead or have
-    /// left. Fails if more than one candidate remains.
-    pub(crate) fn find_member(&self, member: &str, prefer_live: bool) -> Result<SocketAddr, Error> {
-        let mut named: Vec<_> = self.node().members_named(member).collect();
-        if named.iter().any(|member| member.state.is_live() == prefer_live) {
-            named.retain(|member| member.state.is_live() == prefer_live);
-        }
-
-        match named[..] {
-            [one] => Ok(one.addr),
-            [] => parse_address(member)
-                .filter(|address| self.node().member(address).is_some())
-                .ok_or_else(|| Error::NoMember(member.to_owned())),
-            _ => Err(Error::SeveralMembers(member.to_owned())),
-        }
-    }
-
-    /// Like [`find_member`](Self::find_member), but fails unless the member is live.
-    pub(crate) fn find_live(&self, member: &str) -> Result<SocketAddr, Error> {
-        let has_live_namesake = || self.node().members_named(member).any(|member| member.state.is_live());
-        let address = match self.find_member(member, true) {
-            Err(Error::SeveralMembers(name)) if !has_live_namesake() => return Err(Error::NotAlive(name)),
-            found => found?,
-        };
-        let is_live = self
-            .node()
-            .member(&address)
-            .is_some_and(|member| member.state.is_live());
-        if is_live {
-            Ok(address)
-        } else {
-            Err(Error::NotAlive(member.to_owned()))
         }
     }
 }

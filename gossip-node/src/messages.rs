@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use crate::history::EventKind;
 use crate::parts::PartReply;
 use crate::uploads::UploadKind;
-use crate::{Agent, Driver, Error};
+use crate::{Agent, Driver, Error, Target};
 
 /// The longest time that a relayed message waits for its confirmation, or for room at its receiver.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,13 +33,13 @@ impl SendOptions {
 }
 
 impl Agent {
-    /// Sends a message to a member, which is given by name or address, and waits until that member's agent has it. Each
-    /// process of the receiver gets it at most once.
+    /// Sends a message to a member, and waits until that member's agent has it. Each process
+    /// of the receiver gets it at most once.
     ///
     /// # Errors
     /// After [`Error::Unconfirmed`], the message may have been delivered. After any other error it was not: the member
     /// is unknown, not alive or no agent, or the payload is too long.
-    pub async fn send(&self, to: &str, payload: impl AsRef<[u8]>) -> Result<(), Error> {
+    pub async fn send(&self, to: impl Into<Target>, payload: impl AsRef<[u8]>) -> Result<(), Error> {
         self.send_with(to, payload, SendOptions::default()).await
     }
 
@@ -47,8 +47,14 @@ impl Agent {
     ///
     /// # Errors
     /// The same as for `send`.
-    pub async fn send_with(&self, to: &str, payload: impl AsRef<[u8]>, options: SendOptions) -> Result<(), Error> {
-        let member = to.to_owned();
+    pub async fn send_with(
+        &self,
+        to: impl Into<Target>,
+        payload: impl AsRef<[u8]>,
+        options: SendOptions,
+    ) -> Result<(), Error> {
+        let member: Target = to.into();
+        let label = member.label().to_owned();
         let payload = Bytes::copy_from_slice(payload.as_ref());
         let prepare = move |driver: &mut Driver| -> Result<_, Error> {
             let address = driver.find_live(&member)?;
@@ -77,7 +83,7 @@ impl Agent {
             Ok(Err(error @ (Error::OldMember(_) | Error::NotDelivered { .. }))) => Err(error),
             // This includes the end of this agent, which can come after the message has arrived.
             Ok(_) | Err(_) => Err(Error::Unconfirmed {
-                member: to.to_owned(),
+                member: label,
                 reason: "no confirmation came, directly or through a third member: check that it runs".to_owned(),
             }),
         }

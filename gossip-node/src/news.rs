@@ -15,6 +15,8 @@ use tracing::warn;
 use crate::driver::AgentPhase;
 use crate::history::{Change, EventKind};
 use crate::members::name_or_address;
+use crate::requests::REQUESTS_SERVICE;
+use crate::state::STATE_SERVICE;
 use crate::warnings::Diagnosis;
 use crate::{Driver, Stamp, frame};
 use members::Arrivals;
@@ -74,13 +76,15 @@ impl Driver {
                 self.on_query(at, id, &payload, respond_within);
             }
             Event::QueryReceipt { id, from, .. } => self.queries.on_receipt(id.sequence, from, self.member_name(from)),
-            // State replication handles its own service messages. All others are calls between agents.
-            Event::ServiceMessage { from, payload, .. } if payload.first() != Some(&crate::state::STATE_SERVICE) => {
+            // State and requests handle their own service messages. All others are internal calls between agents.
+            Event::ServiceMessage { from, payload, .. }
+                if !matches!(payload[..], [STATE_SERVICE | REQUESTS_SERVICE, ..]) =>
+            {
                 self.calls.receive(from, payload);
             }
             Event::Message { from, payload } => drop(self.append_line(from, EventKind::Message { payload })),
             Event::QueryAnswer { id: EventId { sequence, .. }, from, payload } => {
-                self.on_answer(sequence, from, Ok(payload));
+                self.on_answer(sequence, from, payload);
             }
             Event::QueryClosed { id, .. } => self.queries.on_closed(id.sequence),
             Event::NameConflict { addr, other } => {

@@ -161,7 +161,7 @@ impl OwnerWatch {
 
         let from_now_on = None;
         Self {
-            events: agent.events(from_now_on),
+            events: agent.events(from_now_on).without_requests(),
             agent,
             tags,
             latest: Mutex::new(None),

@@ -1,7 +1,7 @@
 //! Sends bytes that do not fit into one datagram as a series of *parts*, and puts them together again.
 //!
 //! Each part is an internal call between agents (`calls`), so it is repeated until it arrives, and gets around a broken
-//! link. Long responses and `uploads` use this layout, and give `id` and `kind` their own meaning:
+//! link. `uploads` gives `id` and `kind` their meaning:
 //!
 //! ```text
 //!   id u64 | kind u8 | length of the whole u32 | offset u32 | bytes
@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -94,6 +95,17 @@ impl Part {
     }
 }
 
+/// Returns the part with the bytes `range` of a whole.
+pub(crate) fn encode_part((id, kind): (u64, u8), whole: &[u8], range: Range<usize>) -> Bytes {
+    let mut part = Vec::with_capacity(HEADER_LEN + range.len());
+    part.put_u64(id);
+    part.put_u8(kind);
+    part.put_u32(whole.len() as u32);
+    part.put_u32(range.start as u32);
+    part.put_slice(&whole[range]);
+    part.into()
+}
+
 /// The parts of one whole that have arrived so far.
 #[derive(Debug, Default)]
 pub(crate) struct Assembly {
@@ -150,7 +162,6 @@ pub(crate) struct PartWindows(BTreeMap<SocketAddr, Weak<Semaphore>>);
 #[derive(Debug, Clone)]
 pub(crate) struct Transfer {
     to: SocketAddr,
-    service: Service,
     id: u64,
     kind: u8,
     whole: Bytes,
@@ -160,8 +171,8 @@ pub(crate) struct Transfer {
 }
 
 impl Driver {
-    /// Prepares the transfer of `whole` to a service of the member at `to`.
-    pub(crate) fn transfer(&mut self, to: SocketAddr, service: Service, id: u64, kind: u8, whole: Bytes) -> Transfer {
+    /// Prepares the transfer of `whole` to the member at `to`.
+    pub(crate) fn transfer(&mut self, to: SocketAddr, id: u64, kind: u8, whole: Bytes) -> Transfer {
         let windows = &mut self.calls.part_windows.0;
         windows.retain(|_, window| window.strong_count() > 0);
 
@@ -170,7 +181,7 @@ impl Driver {
         windows.insert(to, Arc::downgrade(&window));
 
         let part_len = self.call_payload_max() - HEADER_LEN;
-        Transfer { to, service, id, kind, whole, part_len, window }
+        Transfer { to, id, kind, whole, part_len, window }
     }
 }
 
@@ -217,14 +228,8 @@ impl Transfer {
         let _in_flight = self.window.acquire().await.expect("the semaphore is never closed");
 
         let end = self.whole.len().min(offset + self.part_len);
-        let mut part = Vec::with_capacity(HEADER_LEN + end - offset);
-        part.put_u64(self.id);
-        part.put_u8(self.kind);
-        part.put_u32(self.whole.len() as u32);
-        part.put_u32(offset as u32);
-        part.put_slice(&self.whole[offset..end]);
-
-        let response = agent.call(self.to, self.service, part.into()).await?;
+        let part = encode_part((self.id, self.kind), &self.whole, offset..end);
+        let response = agent.call_service(self.to, Service::Upload, part).await?;
         Ok(PartReply::decode(&response))
     }
 }

@@ -30,7 +30,9 @@ impl crate::Agent {
                 let agent = self.clone();
                 let request = request.clone();
                 calls.spawn(async move {
-                    let response = agent.call(member.address, crate::calls::Service::Forget, request).await;
+                    let response = agent
+                        .call_service(member.address, crate::calls::Service::Forget, request)
+                        .await;
                     let has_forgotten = response.is_ok_and(|response| response == FORGOTTEN);
                     (!has_forgotten).then_some(member.name)
                 });

@@ -1,18 +1,13 @@
 //! Tracks this agent's open queries, and the queries of other members that it may still answer.
 //!
-//! Applications see a query as a line of the agent's history, and answer it by that line's number. A request that goes
-//! only to a `Requests` stream has a number too, although it has no line.
+//! Applications see a query as a line of the agent's history, and answer it by that line's number.
 
 mod addressees;
-mod answer;
-mod request;
-mod serve;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -24,18 +19,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::history::EventKind;
-use crate::parts::Assembly;
-use crate::uploads::UploadKind;
+use crate::requests::Verdict;
 use crate::warnings::Diagnosis;
-use crate::{Driver, Error, Origin, Stamp, frame};
-pub use answer::RESPONSE_MAX;
-pub use request::REQUEST_MAX;
-#[cfg(feature = "http")]
-pub(crate) use request::RequestAllowances;
-use request::RequestTurns;
-pub(crate) use serve::RequestSource;
-pub use serve::{Request, Requests};
-use serve::{RequestQueue, WaitingRequest};
+use crate::{Agent, Driver, Error, Origin, Stamp, Target, frame};
 #[cfg(any(feature = "http", feature = "serf"))]
 pub(crate) use start::WantedReplies;
 
@@ -74,6 +60,16 @@ impl Query {
             timeout: Duration::from_secs(5),
         }
     }
+
+    /// Asks only these members. Each is asked by its name, or by its address if it is given as one or as an [`Origin`].
+    #[must_use]
+    pub fn to(self, members: impl IntoIterator<Item = impl Into<Target>>) -> Self {
+        let to = members
+            .into_iter()
+            .map(|member| member.into().label().to_owned())
+            .collect();
+        Self { to, ..self }
+    }
 }
 
 /// An answer to a query.
@@ -93,17 +89,12 @@ fn unknown_sender() -> Origin {
     Origin { address: ([0; 4], 0).into(), generation: 0 }
 }
 
-/// The payload of an answer, or the error with which a request has failed.
-pub(crate) type AnswerResult = Result<Bytes, String>;
-
 /// A message that a member sends in reaction to a query.
 #[derive(Debug)]
 pub(crate) enum QueryReply {
     /// The member with this name has received the query. If receipts were asked for, one precedes each answer.
     Receipt(#[cfg_attr(not(feature = "serf"), allow(dead_code))] String),
     Answer(Answer),
-    /// The member has answered a request with an error.
-    Failure(String),
 }
 
 /// The answers to a query as they arrive, also as a [`Stream`]. Each member answers at most once.
@@ -127,6 +118,7 @@ impl Answers {
     }
 
     /// Waits for the next answer or receipt.
+    #[cfg(feature = "serf")]
     pub(crate) async fn next_reply(&mut self) -> Option<QueryReply> {
         self.answers.recv().await
     }
@@ -169,14 +161,8 @@ pub(crate) struct Queries {
     pings: Vec<EventId<SocketAddr>>,
     /// Queries whose slots in the core are to be freed.
     finished: Vec<EventId<SocketAddr>>,
-    /// The members to which long responses are being sent. Each is listed for as long as the task that sends the
-    /// response's parts holds the `Arc`.
-    long_responses: Vec<Weak<SocketAddr>>,
     /// The number of answers and receipts that were lost because the reader's queue was full or closed.
     pub(crate) answers_lost: u64,
-    /// The requests that wait for a `Requests` stream.
-    pub(crate) request_queue: RequestQueue,
-    request_turns: RequestTurns,
 }
 
 /// An open query of this agent.
@@ -190,10 +176,6 @@ struct OpenQuery {
     /// Members whose receipts are awaited.
     awaited_receipts: BTreeSet<SocketAddr>,
     answers: mpsc::Sender<QueryReply>,
-    /// The parts of the response that have arrived so far. It is `Some` only for a request.
-    response: Option<Assembly>,
-    /// The length of the uploaded payload, if this is a long request of this agent to itself.
-    upload_len: usize,
 }
 
 /// A query of another member.
@@ -202,24 +184,9 @@ pub(crate) struct IncomingQuery {
     pub(crate) id: EventId<SocketAddr>,
     pub(crate) ends_at: Instant,
     pub(crate) is_answered: bool,
-    is_request: bool,
-    /// The length of the payload if it was uploaded, and otherwise 0.
-    upload_len: usize,
 }
 
 impl Queries {
-    /// Returns the total length of the uploaded payloads whose requests still wait for this agent's response.
-    pub(crate) fn unanswered_upload_bytes(&self, now: Instant) -> usize {
-        let unanswered = self
-            .incoming
-            .values()
-            .filter(|query| !query.is_answered && query.ends_at > now);
-
-        let of_others: usize = unanswered.map(|query| query.upload_len).sum();
-        let own: usize = self.open.values().map(|open| open.upload_len).sum();
-        of_others + own
-    }
-
     /// Remembers a query that may be answered. Returns true if an unanswered query had to be dropped to make room.
     fn remember_incoming(&mut self, now: Instant, line: u64, query: IncomingQuery) -> bool {
         self.incoming.retain(|_, query| query.ends_at > now);
@@ -238,29 +205,6 @@ impl Queries {
         dropped.is_some_and(|query| !query.is_answered)
     }
 
-    /// Records that a long response is being sent to `asker`. The record lasts until the returned `Arc` is dropped.
-    fn track_long_response(&mut self, asker: SocketAddr) -> Arc<SocketAddr> {
-        let token = Arc::new(asker);
-        self.long_responses.retain(|other| other.strong_count() > 0);
-        self.long_responses.push(Arc::downgrade(&token));
-        token
-    }
-
-    /// Returns the askers of the long responses that are on their way.
-    pub(crate) fn long_response_receivers(&self) -> impl Iterator<Item = SocketAddr> {
-        self.long_responses
-            .iter()
-            .filter_map(|token| token.upgrade().as_deref().copied())
-    }
-
-    /// Returns the number of open requests that this agent has not responded to.
-    pub(crate) fn unanswered_requests(&self, now: Instant) -> usize {
-        self.incoming
-            .values()
-            .filter(|query| query.is_request && !query.is_answered && query.ends_at > now)
-            .count()
-    }
-
     /// Passes a member's receipt to the query's reader, if a receipt from that member is still awaited.
     pub(crate) fn on_receipt(&mut self, sequence: u64, from: SocketAddr, who: String) {
         if let Some(open) = self.open.get_mut(&sequence)
@@ -272,7 +216,7 @@ impl Queries {
 
     /// Passes a member's answer to the query's reader, if the member was asked and has not answered before. Closes the
     /// query once all members have answered or the reader is gone.
-    fn on_answer(&mut self, sequence: u64, origin: Origin, who: String, result: AnswerResult) {
+    fn on_answer(&mut self, sequence: u64, origin: Origin, who: String, payload: Bytes) {
         // An answer implies a receipt.
         self.on_receipt(sequence, origin.address, who.clone());
 
@@ -280,9 +224,7 @@ impl Queries {
             return;
         };
         if open.awaited_answers.remove(&origin.address) {
-            let reply = result.map_or_else(QueryReply::Failure, |payload| {
-                QueryReply::Answer(Answer { who, sender: origin, payload })
-            });
+            let reply = QueryReply::Answer(Answer { who, sender: origin, payload });
             self.answers_lost += u64::from(open.answers.try_send(reply).is_err());
         }
 
@@ -315,33 +257,13 @@ impl Driver {
         let me = self.node.local();
         match query.filter(|(_, to, _)| addressees::is_addressed(to, &self.member_name(me), me)) {
             Some((name, ..)) if name == PING_QUERY => self.queries.pings.push(id),
-            Some((name, to, payload)) => {
-                // A request is marked by a first addressee that no member can have as its name.
-                let label = to.first().map(String::as_str);
-                let is_long = label == Some(addressees::LONG_REQUEST_LABEL);
-                let is_request = is_long || label == Some(addressees::REQUEST_LABEL);
-
-                let payload = if is_long {
-                    self.take_upload(id.origin, &payload)
-                } else {
-                    Some(payload)
-                };
-                let Some(payload) = payload else {
-                    // The payload went to an earlier process at this address. The asker is left without a response.
-                    return self.queries.finished.push(id);
-                };
-                let upload_len = if is_long { payload.len() } else { 0 };
-
-                // The stamp holds the query's Lamport time, and tells the application whether the query is a request.
-                let stamp = Stamp { request: is_request, ..stamp };
+            Some((_, to, _)) if addressees::is_older_request(&to) => self.refuse_older_request(id),
+            Some((name, _, payload)) => {
                 let line = self.offer_query(id.origin, (name, payload), respond_within, stamp);
-
                 let incoming = IncomingQuery {
                     id,
                     ends_at: now + respond_within,
                     is_answered: false,
-                    is_request,
-                    upload_len,
                 };
                 let has_dropped_unanswered = self.queries.remember_incoming(now, line, incoming);
                 if has_dropped_unanswered {
@@ -352,15 +274,7 @@ impl Driver {
         }
     }
 
-    /// Returns the payload that a member has uploaded for a long request, given the upload's number as bytes.
-    fn take_upload(&mut self, from: SocketAddr, number: &[u8]) -> Option<Bytes> {
-        let number = u64::from_be_bytes(number.try_into().ok()?);
-        let now = self.now();
-        self.uploads.take(now, (from, number), UploadKind::Request)
-    }
-
-    /// Shows a query to the application, and returns the number by which it is answered. A request goes to the
-    /// `Requests` streams, and becomes a line of the history only if there is none.
+    /// Appends a query to the history, and returns the number by which it is answered.
     fn offer_query(
         &mut self,
         from: SocketAddr,
@@ -368,32 +282,8 @@ impl Driver {
         respond_within: Duration,
         stamp: Stamp,
     ) -> u64 {
-        let stream_number = stamp.request.then(|| self.queries.request_queue.number_for_stream());
-        let number = if let Some(number) = stream_number.flatten() {
-            // The handler may look the sender up among the members, whose list follows the history.
-            self.introduce_sender(from);
-            number
-        } else {
-            let query = EventKind::Query {
-                name: name.clone(),
-                payload: payload.clone(),
-                ends_at: self.wall_clock.now_ms() + respond_within.as_millis() as u64,
-            };
-            self.append_stamped_line(from, query, stamp)
-        };
-
-        // A stream that is opened later still gets the request, unless a reader of the history has answered it.
-        if stamp.request {
-            self.queries.request_queue.push(WaitingRequest {
-                number,
-                name,
-                payload,
-                who: self.member_name(from),
-                sender: self.origin(from),
-                deadline: tokio::time::Instant::now() + respond_within,
-            });
-        }
-        number
+        let ends_at = self.wall_clock.now_ms() + respond_within.as_millis() as u64;
+        self.append_stamped_line(from, EventKind::Query { name, payload, ends_at }, stamp)
     }
 
     /// Frees the core's slots for the queries that are finished or not addressed to this agent.
@@ -412,50 +302,67 @@ impl Driver {
         }
     }
 
-    pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, result: AnswerResult) {
+    pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, payload: Bytes) {
         self.queries
-            .on_answer(sequence, self.origin(from), self.member_name(from), result);
+            .on_answer(sequence, self.origin(from), self.member_name(from), payload);
     }
 
-    /// Answers a query, given the number of its line.
-    ///
-    /// Returns `None` if that is all there is to do. Returns the query's id if the response is an error or too long for
-    /// one datagram, in which case the caller has to send it in parts.
-    fn answer(&mut self, line: u64, result: AnswerResult) -> Result<Option<EventId<SocketAddr>>, Error> {
-        // This agent's answer to its own query is delivered locally.
-        let me = self.node.local();
+    /// Answers a query or a request, given the number of its line. Only a request can be answered with an error.
+    pub(crate) fn answer(&mut self, line: u64, result: Result<Bytes, String>) -> Result<(), Error> {
         let own_query = self.queries.open.iter().find(|(_, open)| open.line == Some(line));
-        if let Some((&sequence, open)) = own_query {
-            if !open.awaited_answers.contains(&me) {
-                return Err(Error::Answered);
-            }
-            answer::check_response(&result, open.response.is_some())?;
-            self.on_answer(sequence, me, result);
-            self.queries.request_queue.remove(line);
-            return Ok(None);
+        let own_sequence = own_query.map(|(&sequence, _)| sequence);
+
+        if own_sequence.is_none() && !self.queries.incoming.contains_key(&line) {
+            return match result {
+                _ if !self.requests.inbox.knows(line) => Err(CommandError::NoSuchQuery.into()),
+                Ok(payload) => self.requests.answer(line, Verdict::Response, payload),
+                Err(reason) => self.requests.answer(line, Verdict::Refused, reason.into()),
+            };
         }
 
+        let cannot_fail = |_| Error::config("error", "only a request can fail: answer this query, or ignore it");
+        let payload = result.map_err(cannot_fail)?;
+        match own_sequence {
+            Some(sequence) => self.answer_own_query(sequence, payload),
+            None => self.answer_incoming_query(line, payload),
+        }
+    }
+
+    /// Delivers this agent's answer to its own query, without a datagram.
+    fn answer_own_query(&mut self, sequence: u64, payload: Bytes) -> Result<(), Error> {
+        let me = self.node.local();
+        if !self.queries.open[&sequence].awaited_answers.contains(&me) {
+            return Err(Error::Answered);
+        }
+        self.on_answer(sequence, me, payload);
+        Ok(())
+    }
+
+    fn answer_incoming_query(&mut self, line: u64, payload: Bytes) -> Result<(), Error> {
         let now = self.now();
         let query = self.queries.incoming.get(&line).filter(|query| query.ends_at > now);
-        let &IncomingQuery { id, is_answered, is_request, .. } = query.ok_or(CommandError::NoSuchQuery)?;
+        let &IncomingQuery { id, is_answered, .. } = query.ok_or(CommandError::NoSuchQuery)?;
         if is_answered {
             return Err(Error::Answered);
         }
-        answer::check_response(&result, is_request)?;
 
-        let is_sent = match result {
-            Ok(payload) => match self.command(Command::Respond { id, payload }) {
-                Ok(_) => true,
-                Err(CommandError::PayloadTooLong { .. }) if is_request => false,
-                Err(error) => return Err(error.into()),
-            },
-            Err(_) => false,
-        };
+        self.command(Command::Respond { id, payload })?;
+        self.queries
+            .incoming
+            .entry(line)
+            .and_modify(|query| query.is_answered = true);
+        Ok(())
+    }
+}
 
-        if let Some(query) = self.queries.incoming.get_mut(&line) {
-            query.is_answered = true;
-        }
-        self.queries.request_queue.remove(line);
-        Ok((!is_sent).then_some(id))
+impl Agent {
+    /// Answers a query, given the id of its entry in the history. The same goes for a request that is in the history,
+    /// because it has no [handler](Self::serve) and no [stream](Self::requests).
+    ///
+    /// # Errors
+    /// If the query is unknown, has ended or is already answered, or if the payload is too long.
+    pub async fn answer(&self, query: u64, payload: impl AsRef<[u8]>) -> Result<(), Error> {
+        let payload = Bytes::copy_from_slice(payload.as_ref());
+        self.with(move |driver| driver.answer(query, Ok(payload))).await?
     }
 }

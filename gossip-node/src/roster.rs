@@ -107,7 +107,7 @@ impl Agent {
     #[must_use]
     pub fn watch_members(&self) -> MemberWatch {
         let mut watch = MemberWatch {
-            events: self.events(None),
+            events: self.events(None).without_requests(),
             seen: BTreeMap::new(),
             changes: VecDeque::new(),
         };

@@ -13,7 +13,7 @@ pub struct Stamp {
     pub time: u64,
     /// True if the origin allows Serf's handlers to skip this event for a later one of the same name.
     pub coalesce: bool,
-    /// True for the query of a [request](crate::Agent::ask). Its answer may be long, or an error.
+    /// True for a query that stands for a [request](crate::Agent::ask). Its answer may be long, or an error.
     /// It is not serialised, so stored stamps keep their layout.
     #[serde(skip)]
     pub request: bool,

@@ -160,6 +160,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     };
     let (node, former) = birth.make_node(&mut *hook, time, &mut file).await?;
 
+    let first_link = setup.life;
     let found_seeds = FoundSeeds::new(&former.seeds, seed_source.is_some());
     spawn_tasks(&mut tasks, &handle, &warnings, file.clone());
     if let Some(source) = seed_source {
@@ -188,6 +189,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         keyring,
         exposure,
         has_former_members: former.has_members,
+        first_link,
         state,
         #[cfg(feature = "long-messages")]
         long: long_messages,
@@ -265,10 +267,10 @@ fn launch_driver(
 
     let reader = driver.history.reader();
     let after_event = None;
-    let events = Events::new(reader.clone(), after_event, handle.clone());
-    let request_source = driver.queries.request_queue.source();
+    let inbox = driver.requests.inbox.clone();
+    let events = Events::new(reader.clone(), after_event, inbox.clone(), handle.clone());
     let ended = spawn_driver(driver, timer, calls, file, folder_lock);
-    Ok((Agent::new(handle, reader, request_source, local, ended), events))
+    Ok((Agent::new(handle, reader, inbox, local, ended), events))
 }
 
 /// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a

@@ -9,11 +9,12 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use gossip_core::{HELLO_QUESTION, NOT_AN_AGENT};
+use gossip_core::{EventId, HELLO_QUESTION, NOT_AN_AGENT};
 
-use crate::Error;
 use crate::calls::Service;
 use crate::handle::WeakHandle;
+use crate::requests::Cause;
+use crate::{Driver, Error};
 
 /// The oldest release with whose agents this one works.
 pub(crate) const RELEASE_MIN: &str = "0.1.4";
@@ -21,6 +22,9 @@ pub(crate) const RELEASE_MIN: &str = "0.1.4";
 /// The capability bits that every agent from [`RELEASE_MIN`] on sets, and tests before it calls a service. They stand
 /// for queries by address (1), the inventory and long responses (2), and uploads and the service `Seen` (4).
 const CAPABILITIES: u8 = 0b111;
+
+/// The capability bit of the agents whose requests travel on links, which began with release 0.2.0.
+const HAS_REQUESTS: u8 = 0b1000;
 
 /// The kind of program that a member runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +62,27 @@ impl WeakHandle {
             )),
         }
     }
+
+    /// Asks a member what it runs, and returns the reason why it takes no requests, if there is one.
+    pub(crate) async fn obstacle_to_requests(&self, member: SocketAddr) -> Result<Option<Cause>, Error> {
+        Ok(match self.hello(member).await?.first().copied().unwrap_or(0) {
+            capabilities if capabilities & NOT_AN_AGENT != 0 => Some(Cause::CoreOnly),
+            capabilities if capabilities & HAS_REQUESTS == 0 => Some(Cause::OldAgent),
+            _ => None,
+        })
+    }
+}
+
+impl Driver {
+    /// Makes a request of an agent of release 0.1.4 fail at once, with the remedy. It has arrived as this query.
+    pub(crate) fn refuse_older_request(&mut self, query: EventId<SocketAddr>) {
+        const KIND_ERROR: u8 = 1;
+        const REASON: &[u8] = b"not run, because it takes requests only from release 0.2.0 on: upgrade this agent";
+
+        let part = crate::parts::encode_part((query.sequence, KIND_ERROR), REASON, 0..REASON.len());
+        let agent = self.network.agent.clone();
+        tokio::spawn(async move { agent.call(query.origin, Service::OlderRequestError, part).await });
+    }
 }
 
 /// Returns this agent's response to a hello.
@@ -65,7 +90,7 @@ pub(crate) fn hello_response() -> Bytes {
     let version = env!("CARGO_PKG_VERSION").as_bytes();
     let length = u8::try_from(version.len()).expect("a version number is short");
 
-    [&[CAPABILITIES, length][..], version].concat().into()
+    [&[CAPABILITIES | HAS_REQUESTS, length][..], version].concat().into()
 }
 
 #[cfg(test)]

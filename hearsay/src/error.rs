@@ -35,7 +35,7 @@ pub(crate) enum Error {
     /// The response did not arrive, or was cut off. The request may still have taken effect.
     #[error("{0}")]
     Lost(String),
-    /// A long message may or may not have been delivered.
+    /// A message may or may not have been delivered, or a request may have run.
     #[error("{0}")]
     Unconfirmed(String),
     /// Nothing has failed, but a part of the work or of its output is missing.

@@ -137,7 +137,9 @@ impl<A: Address> Node<A> {
     }
 
     /// Returns true while the rate limit delays datagrams.
-    pub(super) fn is_rate_limited(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_rate_limited(&self) -> bool {
         self.config.datagrams_per_second_max > 0 && self.outbox.len() > 0
     }
 

@@ -79,6 +79,18 @@ impl<A: Address> Node<A> {
         );
     }
 
+    /// Returns true if messages to a member go through a helper at present, or if probes reach it only that way.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_detour(&self, now: Instant, member: &A) -> bool {
+        let has_any = !self.routes.is_empty() || !self.detector.detours.is_empty();
+        has_any
+            && self.members.find(member).is_some_and(|slot| {
+                self.routes.get(&slot).is_some_and(|route| route.expires_at > now)
+                    || self.detector.detours.contains_key(&slot)
+            })
+    }
+
     /// Picks a random member that can relay messages to `receiver`.
     fn draw_relay_helper(&mut self, receiver: Slot) -> Option<Slot> {
         let order = self.rng.next_u64();

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 
 /// The maximum number of open connections per listener. Further clients wait to be accepted.
-const CONNECTIONS_MAX: usize = 256;
+pub(super) const CONNECTIONS_MAX: usize = 256;
 
 /// The time without any read or write after which a connection is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -32,6 +32,7 @@ mod page;
 mod problem;
 mod queries;
 mod ready;
+mod requests;
 mod routes;
 #[cfg(test)]
 mod schema;
@@ -116,6 +117,7 @@ struct AppState {
     page_url: Option<Arc<str>>,
     /// One permit for each stream that may still be opened.
     stream_permits: Arc<Semaphore>,
+    open_requests: requests::OpenRequests,
     /// A channel that closes when the server shuts down.
     shutdown: watch::Receiver<()>,
 }
@@ -153,6 +155,7 @@ pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Serv
     let app = AppState {
         agent: agent.clone(),
         page_url: page_url.as_deref().map(Arc::from),
+        open_requests: requests::OpenRequests::default(),
         stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
         shutdown: shutdown_receiver,
     };

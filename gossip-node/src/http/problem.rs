@@ -32,6 +32,7 @@ impl From<Error> for Problem {
             Error::NotSeen(_) => Self::new(409, "not seen", error),
             Error::RequestFailed { .. } => Self::new(409, "request failed", error),
             Error::Unanswered(_) => Self::new(409, "not answered", error),
+            Error::Unfinished { .. } => Self::new(409, "not finished", error),
             Error::OldMember(_) => Self::new(409, "older release", error),
             Error::NoResponse(_) => Self::new(409, "no response", error),
             Error::StateTooLarge { .. } => Self::new(413, "state too large", error).at("value"),

@@ -1,4 +1,4 @@
-//! The HTTP routes that start queries and requests, and answer those of other members.
+//! The HTTP routes that start queries, and answer the queries and requests of other members.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use futures_util::stream::iter;
 use hearsay_web::{Body, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::json::{Payload, decode_payload, parse_short_timeout, parse_timeout};
+use super::json::{Payload, decode_payload, parse_timeout};
 use super::stream::{parse_number, sse_event, wants_stream};
 use super::{AppState, Problem};
-use crate::queries::{RequestAllowances, WantedReplies};
-use crate::{Answer, CommandError, Error, Member, Query, REQUEST_MAX, RESPONSE_MAX, Tags};
+use crate::queries::WantedReplies;
+use crate::{Answer, Member, Query, RESPONSE_MAX, Tags};
 
 /// The size limit for the body of a request or an answer. It fits the longest payload even if JSON escapes every byte
 /// as six.
@@ -174,53 +174,6 @@ pub(super) async fn start_query(
         .into_response())
 }
 
-#[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub(super) struct NewRequest {
-    /// The member's name or address.
-    to: String,
-    #[cfg_attr(test, schemars(length(min = 1, max = 255)))]
-    name: String,
-    /// Text for the application.
-    payload: Option<String>,
-    /// The same in Base64, for bytes that are no text. Only one of the two is present.
-    #[cfg_attr(test, schemars(extend("format" = "byte")))]
-    payload_base64: Option<String>,
-    /// The longest time to wait, at most `55s`.
-    #[cfg_attr(test, schemars(extend("default" = "5s")))]
-    timeout: Option<String>,
-    /// True if the payload may be longer than a datagram, up to 1 MiB.
-    #[serde(default)]
-    long: bool,
-    /// True if the request waits for its turn while too many are open, instead of failing with 429.
-    #[serde(default)]
-    wait: bool,
-}
-
-/// Handles `POST /api/requests`: sends a request to one member, and waits for its response.
-pub(super) async fn send_request(
-    State(app): State<AppState>,
-    Body(body): Body<NewRequest>,
-) -> Result<Response, Problem> {
-    let payload = decode_payload(body.payload, body.payload_base64)?;
-    let timeout = parse_short_timeout(body.timeout.as_deref().unwrap_or("5s"))?;
-
-    let allowances = RequestAllowances { may_be_long: body.long, may_wait: body.wait };
-    let response = app
-        .agent
-        .send_request(body.to, &body.name, payload, timeout, allowances)
-        .await
-        .map_err(|error| match error {
-            Error::Refused(CommandError::PayloadTooLong { len, max }) if !body.long && len <= REQUEST_MAX => {
-                let detail = format!("{len} bytes are more than the {max} that fit: set the option long");
-                Problem::new(413, "payload too long", detail).at("payload")
-            }
-            error => super::problem::member_problem(error, "to"),
-        })?;
-    Ok(Json(Payload::new(&response)).into_response())
-}
-
 /// An answer: either a payload or, for a request, an error.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -248,7 +201,7 @@ pub(super) async fn answer(
             error: Some(reason),
             payload: None,
             payload_base64: None,
-        } => app.agent.respond(id, Err(reason)).await?,
+        } => app.agent.with(move |driver| driver.answer(id, Err(reason))).await??,
         AnswerBody { error: Some(_), .. } => {
             return Err(Problem::invalid_field(
                 "error",

@@ -14,7 +14,7 @@ use hearsay_web::{Body, Parameters, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::json::{MemberRow, STATE_LABELS, decode_payload, state_label};
-use super::{AppState, Problem, metrics, owners, page, queries, ready, state, stream, versions};
+use super::{AppState, Problem, metrics, owners, page, queries, ready, requests, state, stream, versions};
 use crate::State::{Alive, Dead, Left};
 use crate::{CommandError, Counters, Driver, Error, LeaveOptions, SendOptions, Tags};
 
@@ -35,10 +35,9 @@ fn route_table() -> Vec<(&'static str, MethodRouter<AppState>)> {
             "/api/queries/{id}/answer",
             post(queries::answer).layer(limit(queries::BODY_MAX)),
         ),
-        (
-            "/api/requests",
-            post(queries::send_request).layer(limit(queries::BODY_MAX)),
-        ),
+        ("/api/requests", post(requests::send).layer(limit(queries::BODY_MAX))),
+        ("/api/requests/take", post(requests::take_next)),
+        ("/api/requests/{id}/take", post(requests::take_one)),
         ("/api/messages", post(send_message)),
         #[cfg(feature = "long-messages")]
         (

@@ -213,7 +213,7 @@ async fn is_this_agent(app: &AppState, member: Option<String>) -> Result<bool, E
     let Some(member) = member else { return Ok(false) };
     let is_local = move |driver: &mut Driver| {
         driver
-            .find_live(&member)
+            .find_live(&member.as_str().into())
             .is_ok_and(|found| found == driver.node.local())
     };
     app.agent.with(is_local).await

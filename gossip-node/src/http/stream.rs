@@ -19,6 +19,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::json::line_json;
 use super::{AppState, Problem, STREAMS_MAX};
+use crate::requests::{Access, Listener, RequestFilter};
 use crate::{Event, EventKind};
 
 /// The maximum number of lines in a list, which is also the default.
@@ -57,6 +58,10 @@ pub(super) struct EventsParameters {
     /// The length of the longest list, by default 1000. A stream has no limit.
     #[cfg_attr(test, schemars(with = "Option<u64>", range(min = 1, max = LIST_LINES_MAX)))]
     limit: Option<String>,
+    /// A stream whose `what` names queries takes the requests among them, so that no other worker gets them. With this,
+    /// it only observes them.
+    #[serde(default)]
+    observe: bool,
 }
 
 /// Handles `GET /api/events`. A list has the first `limit` lines that follow `after`, or the last `limit` lines if
@@ -80,7 +85,7 @@ pub(super) async fn events(
         let last_event_id = headers
             .get("last-event-id")
             .map(|id| parse_number("Last-Event-ID", &String::from_utf8_lossy(id.as_bytes())));
-        return stream_lines(&app, last_event_id.transpose()?.or(after), filter);
+        return stream_lines(&app, last_event_id.transpose()?.or(after), filter, selection.observe);
     }
 
     let limit = selection
@@ -91,7 +96,15 @@ pub(super) async fn events(
         .filter(|limit| (1..=LIST_LINES_MAX).contains(limit));
     let limit = limit.ok_or_else(|| Problem::invalid_field("limit", format!("it must be 1 to {LIST_LINES_MAX}")))?;
 
-    let mut events = app.agent.events(after.or(Some(0)));
+    let access = if selection.observe {
+        Access::Observe
+    } else {
+        Access::Show
+    };
+    let mut events = app
+        .agent
+        .events(after.or(Some(0)))
+        .with_requests(filter.requests(access));
     let mut lines = VecDeque::new();
     while let Some(event) = events.try_next() {
         if !filter.accepts(&event) {
@@ -111,16 +124,26 @@ pub(super) async fn events(
 }
 
 /// Streams the lines that follow line `after`, or all future lines if it is `None`.
-fn stream_lines(app: &AppState, after: Option<u64>, filter: LineFilter) -> Result<Response, Problem> {
+fn stream_lines(app: &AppState, after: Option<u64>, filter: LineFilter, observes: bool) -> Result<Response, Problem> {
     let permit = app.reserve_stream()?;
-    let events = app.agent.events(after);
+    let access = match (observes, filter.0.is_empty()) {
+        (true, _) => Access::Observe,
+        (false, true) => Access::Show,
+        (false, false) => Access::Take,
+    };
 
-    let lines = unfold((events, filter), async |(mut events, filter)| {
+    // While a stream takes requests by name, the streams for all queries leave these to it.
+    let requests = filter.requests(access);
+    let taken_names = requests.names.iter().filter(|_| access == Access::Take);
+    let claims: Vec<Listener> = taken_names.map(|name| app.agent.inbox.listen(Some(name))).collect();
+    let events = app.agent.events(after).with_requests(requests);
+
+    let lines = unfold((events, filter, claims), async |(mut events, filter, claims)| {
         loop {
             let event = events.next().await?;
             if filter.accepts(&event) {
                 let item = sse_event(&line_json(&event)).id(event.id.to_string());
-                return Some((item, (events, filter)));
+                return Some((item, (events, filter, claims)));
             }
         }
     });
@@ -208,6 +231,17 @@ impl LineFilter {
             .map(parse_pattern)
             .collect::<Result<_, _>>()
             .map(Self)
+    }
+
+    /// Returns the filter that gives this access to the requests that are accepted, and ignores the others.
+    fn requests(&self, access: Access) -> RequestFilter {
+        let queries = self.0.iter().filter(|pattern| pattern.kind == "query");
+        let accepts_all = self.0.is_empty() || queries.clone().any(|pattern| pattern.name.is_none());
+        RequestFilter {
+            names: queries.filter_map(|pattern| pattern.name.clone()).collect(),
+            named: access,
+            others: if accepts_all { access } else { Access::Ignore },
+        }
     }
 
     /// Returns true if the filter accepts a line. The kind `member` matches all kinds that begin with `member.`.

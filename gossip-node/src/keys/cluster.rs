@@ -236,7 +236,7 @@ async fn call_all<'a>(
             let agent = agent.clone();
             let to = member.address;
             let request = request.write();
-            calls.spawn(async move { (index, agent.call(to, Service::Keys, request).await) });
+            calls.spawn(async move { (index, agent.call_service(to, Service::Keys, request).await) });
         }
 
         let Some(Ok((index, response))) = calls.join_next().await else {

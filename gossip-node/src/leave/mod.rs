@@ -43,6 +43,8 @@ impl Agent {
     /// Leaves the cluster gracefully. It hands the accepted events and answers and the last state over to other
     /// members, announces the leave, and ends the agent for all its handles.
     ///
+    /// Handlers get 5 s to finish the requests that they have taken. All other requests are refused as not run.
+    ///
     /// # Errors
     /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed the events or the state
     /// within 5 s; the agent has left all the same. [`Error::Ended`] if the agent had already ended.
@@ -84,6 +86,7 @@ impl Driver {
 
         let now = self.now();
         self.begin_state_handover(now);
+        self.requests.refuse_waiting();
         let begin = || Leaving {
             handover: Handover::new(now),
             outcome: watch::Sender::new(None),
@@ -106,6 +109,7 @@ impl Driver {
 
         leaving.outcome.send_replace(Some(loss));
         self.warn_of_handover(now, loss);
+        self.close_requests(now);
         let _ = self.command(Command::Leave);
     }
 
@@ -129,19 +133,12 @@ impl Driver {
         }
 
         let askers: BTreeSet<SocketAddr> = self.answers_unconfirmed().collect();
-        self.warn_of_unconfirmed(askers.into_iter(), "an answer, and may miss it");
-        let unanswered = self.queries.unanswered_requests(now);
-        if unanswered > 0 {
-            warn!("leaving without a response to {unanswered} of the requests that this agent has received");
-        }
+        self.warn_of_unconfirmed(askers.into_iter(), "an answer or a response, and may miss it");
     }
 
-    /// Returns the asker of each answer whose arrival has not been confirmed. A long answer is a response that is sent
-    /// in several parts.
+    /// Returns the members that have not confirmed an answer, or whose request a handler still has.
     fn answers_unconfirmed(&self) -> impl Iterator<Item = SocketAddr> {
-        self.node
-            .answers_unconfirmed()
-            .chain(self.queries.long_response_receivers())
+        self.node.answers_unconfirmed().chain(self.requests.unsettled_callers())
     }
 
     fn warn_of_unconfirmed(&self, members: impl Iterator<Item = SocketAddr>, what: &str) {

@@ -117,7 +117,7 @@ impl Agent {
     /// # Errors
     /// After [`Error::Unconfirmed`], the message may have been delivered. After any other error it was not: that is
     /// [`Error::NotDelivered`], a member that is unknown or not alive, or a payload that is too long.
-    pub async fn send_long(&self, to: &str, payload: impl Into<Bytes>) -> Result<(), Error> {
+    pub async fn send_long(&self, to: impl Into<crate::Target>, payload: impl Into<Bytes>) -> Result<(), Error> {
         self.send_long_with(to, payload, SendOptions::default()).await
     }
 
@@ -126,8 +126,13 @@ impl Agent {
     ///
     /// # Errors
     /// The same as for `send_long`.
-    pub async fn send_long_with(&self, to: &str, payload: impl Into<Bytes>, options: SendOptions) -> Result<(), Error> {
-        let to = to.to_owned();
+    pub async fn send_long_with(
+        &self,
+        to: impl Into<crate::Target>,
+        payload: impl Into<Bytes>,
+        options: SendOptions,
+    ) -> Result<(), Error> {
+        let to = to.into();
         let payload = payload.into();
         if payload.len() > LONG_MESSAGE_MAX {
             return Err(CommandError::PayloadTooLong { len: payload.len(), max: LONG_MESSAGE_MAX }.into());

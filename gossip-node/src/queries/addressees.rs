@@ -7,11 +7,10 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// The first label of a request. No member can have this name.
-pub(super) const REQUEST_LABEL: &str = "\x01";
-
-/// The first label of a request whose payload was uploaded before. The query's own payload is the upload's number.
-pub(super) const LONG_REQUEST_LABEL: &str = "\x02";
+/// Returns true if a query is a request of release 0.1.4. Its first label is one that no member can have as its name.
+pub(super) fn is_older_request(to: &[String]) -> bool {
+    to.first().is_some_and(|label| label == "\x01" || label == "\x02")
+}
 
 /// Appends the addresses to the labels if the whole list fits into `room` bytes. Otherwise returns only the labels.
 pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {

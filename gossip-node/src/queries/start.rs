@@ -17,9 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Answers, OpenQuery, PING_QUERY, QUEUED_ANSWERS_MAX, Query, addressees};
 use crate::agent::check_name;
-use crate::parts::Assembly;
 use crate::versions::PeerKind;
-use crate::{Agent, Driver, Error, Member, Stamp, State, frame};
+use crate::{Agent, Driver, Error, Member, State, frame};
 
 /// The backlog of events above which a query gets a high priority, so that it overtakes them.
 const BACKLOG_MAX: usize = 32;
@@ -43,21 +42,6 @@ pub(crate) enum WantedReplies {
     /// The answers, and a receipt from each member that has received the query.
     #[cfg_attr(not(feature = "serf"), allow(dead_code))]
     AnswersAndReceipts,
-    /// A receipt, and a response that may be long or an error.
-    Response,
-    /// The same for a request whose payload is the number of an upload.
-    ResponseToUpload,
-}
-
-impl WantedReplies {
-    /// Returns the first addressee, which marks a request, or `None` for another query.
-    const fn request_label(self) -> Option<&'static str> {
-        match self {
-            Self::Answers | Self::AnswersOfLive | Self::AnswersAndReceipts => None,
-            Self::Response => Some(addressees::REQUEST_LABEL),
-            Self::ResponseToUpload => Some(addressees::LONG_REQUEST_LABEL),
-        }
-    }
 }
 
 /// The result of one attempt to start a query.
@@ -70,7 +54,7 @@ enum QueryAttempt {
 impl Agent {
     /// Asks members, and returns their answers as they arrive. A query for up to 16 chosen members goes only to them.
     ///
-    /// An agent can have `queries_max` (64) queries open, of which requests that wait for their turn use at most 56. A
+    /// An agent can have `queries_max` (64) queries open. A
     /// query takes one place for each kB of the names that it selects, until it has all its answers. An agent with
     /// another name that has meanwhile taken a chosen member's address does not run the query.
     ///
@@ -104,7 +88,7 @@ impl Agent {
             .await
     }
 
-    /// Starts a query or request. A member with an ambiguous name is asked by its address, after it has confirmed that
+    /// Starts a query. A member with an ambiguous name is asked by its address, after it has confirmed that
     /// it supports this.
     pub(crate) async fn start_query(
         &self,
@@ -139,7 +123,7 @@ impl Agent {
                 } else if let Some(&member) = driver.ambiguous_members(&asked).difference(&by_address).next() {
                     return Ok(QueryAttempt::Ambiguous(driver.member_name(member), member));
                 } else {
-                    driver.split_query(&query, asked, &by_address, wanted)?
+                    driver.split_query(&query, asked, &by_address)?
                 };
                 let answers = driver.start_query_parts(&query, parts, wanted, is_direct)?;
                 Ok(QueryAttempt::Started(Answers { not_alive, ..answers }))
@@ -206,8 +190,7 @@ impl Driver {
         wanted: WantedReplies,
         is_direct: bool,
     ) -> Result<Answers, Error> {
-        let receipts = !matches!(wanted, WantedReplies::Answers | WantedReplies::AnswersOfLive);
-        let request = wanted.request_label().is_some();
+        let receipts = wanted == WantedReplies::AnswersAndReceipts;
 
         // Queries whose reader has been dropped are closed first, to free their slots.
         let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
@@ -224,12 +207,8 @@ impl Driver {
             Priority::Normal
         };
         let options = QueryOptions { priority, receipts };
-        // The stamp travels with the query. It has the Lamport time, and says whether the query is a request.
         let coalesce = false;
-        let stamp = Stamp {
-            request,
-            ..self.lamport_clock.tick(self.wall_clock.now_ms(), coalesce)
-        };
+        let stamp = self.lamport_clock.tick(self.wall_clock.now_ms(), coalesce);
         let (answers, receiver) = mpsc::channel(if receipts {
             2 * QUEUED_ANSWERS_MAX
         } else {
@@ -251,19 +230,11 @@ impl Driver {
             };
 
             // If this agent is asked too, its application sees the query, unless that is a ping.
-            let is_long = wanted == WantedReplies::ResponseToUpload;
-            let own_payload = match (expected.contains(&me) && query.name != PING_QUERY, is_long) {
-                (true, true) => self.take_upload(me, &query.payload),
-                (true, false) => Some(query.payload.clone()),
-                (false, _) => None,
-            };
-            let upload_len = own_payload.as_ref().filter(|_| is_long).map_or(0, Bytes::len);
-            let line =
-                own_payload.map(|payload| self.offer_query(me, (query.name.clone(), payload), query.timeout, stamp));
+            let line = (expected.contains(&me) && query.name != PING_QUERY)
+                .then(|| self.offer_query(me, (query.name.clone(), query.payload.clone()), query.timeout, stamp));
 
             let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
             let answers = answers.clone();
-            let response = request.then(Assembly::default);
             self.queries.open.insert(
                 id.sequence,
                 OpenQuery {
@@ -272,15 +243,13 @@ impl Driver {
                     awaited_answers: expected,
                     awaited_receipts: receipts,
                     answers,
-                    response,
-                    upload_len,
                 },
             );
 
             // If this agent is asked too, its own receipt and its answer to a ping need no datagram.
             self.queries.on_receipt(id.sequence, me, self.member_name(me));
             if query.name == PING_QUERY {
-                self.on_answer(id.sequence, me, Ok(Bytes::new()));
+                self.on_answer(id.sequence, me, Bytes::new());
             }
         }
 
@@ -302,7 +271,7 @@ impl Driver {
 
         let mut not_alive = Vec::new();
         for member in &query.to {
-            match self.find_live(member) {
+            match self.find_live(&member.into()) {
                 Ok(address) => {
                     asked.insert(address);
                 }
@@ -339,10 +308,8 @@ impl Driver {
         query: &Query,
         asked: BTreeSet<SocketAddr>,
         by_address: &BTreeSet<SocketAddr>,
-        wanted: WantedReplies,
     ) -> Result<Vec<QueryPart>, Error> {
-        let request_label = Vec::from_iter(wanted.request_label().map(str::to_owned));
-        let encode = |to: &[String]| frame::write_query(&query.name, &[&request_label, to].concat(), &query.payload);
+        let encode = |to: &[String]| frame::write_query(&query.name, to, &query.payload);
         let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(encode(&[])?.len());
 
         let label = |member: SocketAddr| {

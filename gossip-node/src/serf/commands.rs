@@ -252,7 +252,7 @@ pub(super) async fn coordinate(
 ) -> Result<CoordinateResponse, RpcError> {
     let find = move |driver: &mut Driver| {
         let prefer_live = true;
-        let address = driver.find_member(&node, prefer_live).ok()?;
+        let address = driver.find_member(&node.as_str().into(), prefer_live).ok()?;
         driver.node().coordinate_of(&address)
     };
 

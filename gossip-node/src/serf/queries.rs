@@ -75,7 +75,7 @@ impl StartedQuery {
             let _ = match reply {
                 QueryReply::Receipt(from) => send("ack", from, Bytes::new()).await,
                 QueryReply::Answer(answer) if !self.is_ping => send("response", answer.who, answer.payload).await,
-                QueryReply::Answer(_) | QueryReply::Failure(_) => continue,
+                QueryReply::Answer(_) => continue,
             };
         }
 

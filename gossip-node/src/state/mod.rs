@@ -32,7 +32,7 @@ use gossip_core::{CommandError, Event, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::warnings::Diagnosis;
-use crate::{Agent, Config, Driver, Error};
+use crate::{Agent, Config, Driver, Error, Target};
 use fetch::StateOffer;
 use log::StateLogEntries;
 use naming::NameWaits;
@@ -211,14 +211,13 @@ impl Agent {
         self.with(move |driver| driver.change_state(changes)).await?
     }
 
-    /// Returns the value of a key of a live member, as far as this agent has received it. `member` is a name or an
-    /// address.
+    /// Returns the value of a key of a live member, as far as this agent has received it.
     ///
     /// # Errors
     /// Fails if the member is unknown, or if it is not alive and [`keep_departed_state`](Config::keep_departed_state)
     /// is off. Fails with [`Error::StateMissing`] if this agent has no room for the member's state.
-    pub async fn get_state(&self, member: &str, key: &str) -> Result<Option<Bytes>, Error> {
-        match self.state_snapshots(Some(member)).await?.pop() {
+    pub async fn get_state(&self, member: impl Into<Target>, key: &str) -> Result<Option<Bytes>, Error> {
+        match self.state_snapshots(Some(member.into())).await?.pop() {
             Some(StateSnapshot { who, entries: None, .. }) => Err(Error::StateMissing(who)),
             snapshot => Ok(snapshot.and_then(|snapshot| snapshot.get(key).cloned())),
         }
@@ -247,7 +246,7 @@ impl Agent {
     /// Returns the entries whose key begins with `prefix`, from one member or, for `None`, from all members.
     pub(crate) async fn state_of(&self, member: Option<&str>, prefix: &str) -> Result<StateList, Error> {
         let mut list = StateList::default();
-        let mut snapshots = self.state_snapshots(member).await?;
+        let mut snapshots = self.state_snapshots(member.map(Target::from)).await?;
         snapshots.sort_by(|a, b| (&a.who, a.address).cmp(&(&b.who, b.address)));
 
         for snapshot @ StateSnapshot { who, address, departed, entries } in &snapshots {
@@ -268,8 +267,7 @@ impl Agent {
         Ok(list)
     }
 
-    async fn state_snapshots(&self, member: Option<&str>) -> Result<Vec<StateSnapshot>, Error> {
-        let member = member.map(str::to_owned);
+    async fn state_snapshots(&self, member: Option<Target>) -> Result<Vec<StateSnapshot>, Error> {
         let read = move |driver: &mut Driver| {
             let Some(member) = member else {
                 return Ok(driver.state_snapshots().collect());

@@ -1,5 +1,5 @@
-//! Carries bytes reliably to one member, in datagrams that get around a broken link. Such an *upload* is the payload of
-//! a long request, or a message that may be relayed.
+//! Carries bytes reliably to one member, in datagrams that get around a broken link. Such an *upload* is a message
+//! that may be relayed.
 //!
 //! `parts` has the transfer itself, and `store` the receiver's memory.
 
@@ -9,17 +9,13 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-use crate::calls::Service;
 use crate::history::EventKind;
 use crate::parts::{Part, PartReply, Transfer};
 use crate::versions::PeerKind;
-use crate::{Agent, Driver, Error, REQUEST_MAX};
+use crate::{Agent, Driver, Error};
 #[cfg(feature = "long-messages")]
 pub(crate) use store::UploadId;
 pub(crate) use store::UploadStore;
-
-/// The memory for the payloads of long requests that are arriving or have no response yet, in bytes.
-pub(crate) const LONG_REQUESTS_MEMORY_MAX: usize = 8 * REQUEST_MAX;
 
 /// The `kind` of an empty part that asks what has become of the finished upload with its `id`. It never starts an
 /// upload, so it cannot deliver a message again to a receiver that has restarted.
@@ -28,8 +24,6 @@ const VERDICT_QUESTION: u8 = 3;
 /// The purpose of an upload. The discriminant is the `kind` of its parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UploadKind {
-    /// The payload of a request, which follows as a query that names the upload.
-    Request = 0,
     /// A message of the size of a datagram, for the history.
     Message = 1,
     /// A long message that could not go over TCP.
@@ -40,7 +34,6 @@ pub(crate) enum UploadKind {
 impl UploadKind {
     const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
-            0 => Some(Self::Request),
             1 => Some(Self::Message),
             #[cfg(feature = "long-messages")]
             2 => Some(Self::LongMessage),
@@ -51,7 +44,6 @@ impl UploadKind {
     /// Returns the greatest length of one upload.
     const fn len_max(self) -> usize {
         match self {
-            Self::Request => REQUEST_MAX,
             Self::Message => crate::socket::DATAGRAM_MAX,
             #[cfg(feature = "long-messages")]
             Self::LongMessage => crate::LONG_MESSAGE_MAX,
@@ -61,7 +53,6 @@ impl UploadKind {
     /// Returns the memory that all uploads of this kind may take at their receiver.
     const fn memory_max(self) -> usize {
         match self {
-            Self::Request => LONG_REQUESTS_MEMORY_MAX,
             Self::Message => 1 << 20,
             #[cfg(feature = "long-messages")]
             Self::LongMessage => 2 * crate::LONG_MESSAGE_MAX,
@@ -73,13 +64,13 @@ impl Driver {
     /// Prepares an upload to a member. Returns its number and its transfer.
     pub(crate) fn prepare_upload(&mut self, to: SocketAddr, kind: UploadKind, whole: Bytes) -> (u64, Transfer) {
         let number = self.calls.next_id(self.wall_clock.now_ms());
-        (number, self.transfer(to, Service::Upload, number, kind as u8, whole))
+        (number, self.transfer(to, number, kind as u8, whole))
     }
 
     /// Prepares the question to a member what has become of the upload with this number.
     #[cfg(feature = "long-messages")]
     pub(crate) fn prepare_verdict_question(&mut self, to: SocketAddr, number: u64) -> Transfer {
-        self.transfer(to, Service::Upload, number, VERDICT_QUESTION, Bytes::new())
+        self.transfer(to, number, VERDICT_QUESTION, Bytes::new())
     }
 
     /// Stores a received part of an upload, and delivers a message that it completes. Returns the reply, or `None` to
@@ -96,7 +87,6 @@ impl Driver {
             return Some(PartReply::Disabled);
         };
         let waiting_bytes = match kind {
-            UploadKind::Request => self.queries.unanswered_upload_bytes(now),
             UploadKind::Message => 0,
             #[cfg(feature = "long-messages")]
             UploadKind::LongMessage => match self.waiting_relayed_bytes() {
@@ -107,8 +97,6 @@ impl Driver {
         let reply = self.uploads.add_part(now, from, (kind, part), waiting_bytes)?;
 
         match kind {
-            // The payload of a request stays in the store until its query arrives.
-            UploadKind::Request => {}
             UploadKind::Message => {
                 if let Some(payload) = self.uploads.take(now, id, kind) {
                     self.append_line(from, EventKind::Message { payload });

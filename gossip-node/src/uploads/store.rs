@@ -10,7 +10,7 @@ use gossip_core::Instant;
 use super::UploadKind;
 use crate::parts::{Assembly, Part, PartReply};
 
-/// The maximum number of uploads that are arriving, or wait for their request.
+/// The maximum number of uploads that are arriving.
 const OPEN_UPLOADS_MAX: usize = 1024;
 /// The time without a part after which an upload is dropped. A sender gives up on a part much sooner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -133,18 +133,18 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
     use super::*;
-    use crate::REQUEST_MAX;
+    use crate::socket::DATAGRAM_MAX;
 
     const SENDER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 7400);
 
-    /// Adds a part with the first byte of a request's payload.
+    /// Adds a part with the first byte of a message.
     fn add_first_byte(store: &mut UploadStore, seconds: u64, id: u64, len: usize) -> Option<PartReply> {
         let bytes = [&id.to_be_bytes()[..], &[0], &(len as u32).to_be_bytes(), &[0; 4], b"x"].concat();
         let part = Part::decode(bytes.into()).unwrap();
         store.add_part(
             Instant::from_millis(seconds * 1000),
             SENDER,
-            (UploadKind::Request, part),
+            (UploadKind::Message, part),
             0,
         )
     }
@@ -155,22 +155,21 @@ mod tests {
         let take = |store: &mut UploadStore, kind| store.take(Instant::ZERO, (SENDER, 1), kind);
 
         assert_eq!(add_first_byte(&mut store, 0, 1, 1), Some(PartReply::Complete));
-        assert_eq!(take(&mut store, UploadKind::Message), None);
-        assert_eq!(take(&mut store, UploadKind::Request).unwrap(), "x");
+        assert_eq!(take(&mut store, UploadKind::Message).unwrap(), "x");
 
         assert_eq!(add_first_byte(&mut store, 29, 1, 1), Some(PartReply::Complete));
-        assert_eq!(take(&mut store, UploadKind::Request), None);
+        assert_eq!(take(&mut store, UploadKind::Message), None);
     }
 
     #[test]
     fn abandoned_uploads_hold_their_memory_for_ten_seconds() {
         let mut store = UploadStore::default();
-        assert_eq!(add_first_byte(&mut store, 0, 0, REQUEST_MAX + 1), None);
+        assert_eq!(add_first_byte(&mut store, 0, 0, DATAGRAM_MAX + 1), None);
 
-        for id in 1..=8 {
-            assert_eq!(add_first_byte(&mut store, 0, id, REQUEST_MAX), Some(PartReply::Stored));
+        for id in 1..=16 {
+            assert_eq!(add_first_byte(&mut store, 0, id, DATAGRAM_MAX), Some(PartReply::Stored));
         }
-        assert_eq!(add_first_byte(&mut store, 9, 9, 2), Some(PartReply::Busy));
-        assert_eq!(add_first_byte(&mut store, 10, 9, 2), Some(PartReply::Stored));
+        assert_eq!(add_first_byte(&mut store, 9, 17, 20), Some(PartReply::Busy));
+        assert_eq!(add_first_byte(&mut store, 10, 17, 20), Some(PartReply::Stored));
     }
 }

@@ -10,6 +10,7 @@ mod routes;
 mod sockets;
 mod state;
 mod streams;
+mod workers;
 
 use std::path::PathBuf;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, REQUEST_MAX, SendOptions};
+use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, REQUEST_MAX, SendOptions};
 use tokio::time::{Instant, sleep};
 
 use crate::{MS, S, address, datagrams_sent, patterned_bytes, start_cluster};
@@ -88,10 +88,9 @@ async fn a_lost_datagram_costs_a_request_a_few_round_trips() {
             "the median is one round trip"
         );
         assert!(short[989] <= MS(10 * hops), "the 99th percentile is {:?}", short[989]);
-        assert!(datagrams < 5_200 * hops, "five for each request, and few more");
+        assert!(datagrams < 2_300 * hops, "two for each request, and few more");
 
-        // The upload takes two round trips, and the query and the response one more.
-        assert!((MS(6)..=MS(6 * hops)).contains(&long[150]));
+        assert!((MS(2)..=MS(2 * hops)).contains(&long[150]));
         assert!(long[296] <= MS(40 * hops), "the 99th percentile is {:?}", long[296]);
     }
 
@@ -111,8 +110,8 @@ async fn repetitions_stop_when_the_path_has_become_slower() {
 
     let before = datagrams_sent(&agents).await;
     assert_eq!(sorted_times(&agents[0], 100, b"x").await[99], MS(80));
-    // The probes of these eight seconds take about 50 datagrams.
-    assert!(datagrams_sent(&agents).await - before < 560);
+    // A request takes two datagrams, and the probes of these eight seconds about 50.
+    assert!(datagrams_sent(&agents).await - before < 280);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +127,7 @@ async fn a_request_may_be_as_long_as_a_response() {
             network.cut(address(1), address(2));
         }
 
-        for len in (1_010..1_045).chain([0, 100_000, REQUEST_MAX]) {
+        for len in (970..1_000).chain([0, 100_000, REQUEST_MAX]) {
             let payload = patterned_bytes(len);
             assert!(n1.ask(to, "echo", &payload, S(30)).await.unwrap() == payload, "{len}");
         }
@@ -142,64 +141,37 @@ async fn a_request_may_be_as_long_as_a_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_wait_for_their_turn_and_leave_room_for_a_query() {
+async fn requests_that_are_answered_from_the_history_displace_no_event() {
     let network = MemoryNetwork::seeded(1);
     let [n1, n2] = start_cluster(&network, |builder| builder).await;
-    serve(&n2, MS(100));
-
-    let ask = async |number: u32, timeout| n1.ask(address(2), "echo", number.to_string(), timeout).await;
-    let query_meanwhile = async {
-        sleep(MS(150)).await;
-        let late = ask(0, MS(200)).await;
-        assert!(matches!(late, Err(Error::NotDelivered { .. })), "{late:?}");
-        n1.query(Query::new("load")).await.unwrap();
-    };
-
-    let (responses, ()) = tokio::join!(join_all((0..500).map(|number| ask(number, S(5)))), query_meanwhile);
-    for (number, response) in responses.into_iter().enumerate() {
-        assert_eq!(response.unwrap(), number.to_string());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn long_requests_wait_for_memory_and_displace_no_event() {
-    let network = MemoryNetwork::seeded(1);
-    let [n1, n2] = start_cluster(&network, |builder| builder).await;
-    let mut idle_reader = n2.events(None);
+    let idle_reader = n2.events(None);
     n1.event("before", "").await.unwrap();
 
-    // This handler reads the history, as those of the HTTP API do, and is slow.
     let mut entries = n2.events(None);
     tokio::spawn(async move {
         while let Some(entry) = entries.next().await {
-            assert!(!matches!(entry.what, EventKind::Gap { .. }));
             if let EventKind::Query { payload, .. } = entry.what {
-                sleep(MS(500)).await;
-                n2.answer(entry.id, payload.len().to_string()).await.unwrap();
+                n2.answer(entry.id, payload).await.unwrap();
             }
         }
     });
 
-    let payload = vec![7; REQUEST_MAX];
-    for response in join_all((0..12).map(|_| n1.ask("n2", "len", &payload, S(30)))).await {
-        assert_eq!(response.unwrap(), REQUEST_MAX.to_string());
+    let responses = join_all((0..4_200).map(|number: u32| n1.ask("n2", "echo", number.to_string(), S(30)))).await;
+    for (number, response) in responses.into_iter().enumerate() {
+        assert_eq!(response.unwrap(), number.to_string());
     }
 
-    let mut kinds = Vec::new();
-    for _ in 0..13 {
-        kinds.push(idle_reader.next().await.unwrap().what.kind());
-    }
-    assert_eq!(kinds, [&["event"][..], &["gap"; 4], &["query"; 8]].concat());
+    let kinds = idle_reader.take_until(sleep(S(1))).map(|entry| entry.what.kind());
+    assert_eq!(kinds.collect::<Vec<_>>().await, ["event"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_stream_has_earlier_requests_and_keeps_later_ones_out_of_the_history() {
     let network = MemoryNetwork::seeded(1);
     let [n1, n2] = start_cluster(&network, |builder| builder).await;
-    let history = n2.events(None);
 
     let expired = n1.ask("n2", "expired", "", MS(50)).await;
-    assert!(matches!(expired, Err(Error::Unanswered(_))));
+    assert!(matches!(expired, Err(Error::NotDelivered { .. })));
 
     let serve_late = async {
         sleep(MS(100)).await;
@@ -212,9 +184,10 @@ async fn the_stream_has_earlier_requests_and_keeps_later_ones_out_of_the_history
     assert_eq!(response.unwrap(), "done");
 
     serve(&n2, Duration::ZERO);
+    let history = tokio::spawn(n2.events(None).take_until(sleep(S(1))).count());
     for (name, reason) in [
         ("refuse", "disk full"),
-        ("dropped", "no response"),
+        ("dropped", "without a response"),
         ("huge", "above 1 MiB"),
     ] {
         let began = Instant::now();
@@ -222,7 +195,7 @@ async fn the_stream_has_earlier_requests_and_keeps_later_ones_out_of_the_history
         assert!(error.to_string().contains(reason), "{error}");
         assert_eq!(began.elapsed(), MS(2));
     }
-    assert_eq!(history.take_until(sleep(S(1))).count().await, 2);
+    assert_eq!(history.await.unwrap(), 0);
 
     let mut requests = n2.requests();
     n2.leave().await.unwrap();

@@ -160,13 +160,15 @@ async fn work_with_an_agent_that_is_too_old_is_refused_with_its_name() {
     for error in [
         agent.wait_until_synced(S(10)).await.unwrap_err(),
         agent.wait_until_seen(S(1)).await.unwrap_err(),
-        agent.ask("old", "ping", [0; 5_000], S(1)).await.unwrap_err(),
     ] {
         assert_eq!(
             error.to_string(),
             "old runs an older release: upgrade it to 0.1.4 or later"
         );
     }
+
+    let error = agent.call::<()>("old", "ping", &()).await.unwrap_err();
+    assert!(matches!(error, gossip_node::CallError::NotRun(_)) && error.to_string().ends_with("upgrade it"));
 }
 
 #[tokio::test(start_paused = true)]

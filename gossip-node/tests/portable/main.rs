@@ -15,10 +15,12 @@ mod overlaps;
 mod owners;
 mod progress;
 mod reloading;
+mod request_trouble;
 mod requests;
 mod sockets;
 mod state;
 mod sync;
+mod typed_calls;
 
 use std::net::SocketAddr;
 use std::time::Duration;

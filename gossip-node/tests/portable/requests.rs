@@ -123,17 +123,6 @@ async fn both_sides_learn_what_went_wrong() {
         Error::Refused(CommandError::PayloadTooLong { max: RESPONSE_MAX, .. })
     ));
 
-    let server = spawn_responder(&n2);
-    network.set_latency(MS(50));
-    assert!(matches!(
-        n1.ask("n2", "get", "1000000", MS(500)).await,
-        Err(Error::Unanswered(_))
-    ));
-    assert!(matches!(
-        server.await.unwrap(),
-        Error::Refused(CommandError::NoSuchQuery)
-    ));
-
     network.partition([address(2)]);
     assert!(matches!(
         n1.ask("n2", "get", "1", S(1)).await,
@@ -204,8 +193,8 @@ async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() 
             spawn_responder(&successor.start().await.unwrap().0);
         }
 
-        let error = request.await.unwrap().unwrap_err().to_string();
-        assert!(error.contains("n2: it has ended without a response"));
+        let error = request.await.unwrap().unwrap_err();
+        assert!(matches!(error, Error::NotDelivered { .. }), "{error}");
         assert!(began.elapsed() < S(10));
     }
 }

@@ -74,9 +74,9 @@ impl EventHandlers {
         self.handlers.send_replace(handlers.to_vec());
 
         if task.is_empty() && !handlers.is_empty() {
-            // The history is read unfiltered. `with_members` first gives the handlers a join for each live member.
+            // A reload can bring handlers for any kind. `with_members` first gives the handlers a join for each live member.
             let options = RunnerOptions {
-                api_filter: String::new(),
+                api_filter: "member,event,query,message".to_owned(),
                 with_members: true,
                 is_agent_new,
                 replay: self.replay.clone().filter(|_| is_agent_new),

@@ -23,13 +23,24 @@ pub(crate) struct HistoryStream<'a> {
     last_id: Option<u64>,
 }
 
+/// Returns the query string that selects lines of the history. It leaves the requests among them to the workers.
+pub(crate) fn history_selection(filter: &str) -> String {
+    // Only a filter that names queries would take requests.
+    let observe = if filter.contains("query") { "&observe=true" } else { "" };
+    format!("what={}{observe}", encode(filter))
+}
+
 impl<'a> HistoryStream<'a> {
     /// Opens a stream of the kinds of lines that `filter` selects. It begins after the line with the number `after`, or
     /// else with the next new line.
     pub(crate) async fn open(client: &'a Client, filter: &'a str, after: Option<u64>) -> Result<Self, Error> {
         let after_text = after.map_or_default(|after| format!("&after={after}"));
         let stream = client
-            .open_event_stream("GET", &format!("/api/events?what={}{after_text}", encode(filter)), "")
+            .open_event_stream(
+                "GET",
+                &format!("/api/events?{}{after_text}", history_selection(filter)),
+                "",
+            )
             .await?;
         Ok(Self { client, filter, stream, last_id: after })
     }

@@ -28,7 +28,7 @@ use crate::{output, socket};
 pub(crate) use answer::ResponseReader;
 pub(crate) use connection::fetch_certificates;
 use connection::{RemoteServer, RequestSender};
-pub(crate) use lines::HistoryStream;
+pub(crate) use lines::{HistoryStream, history_selection};
 pub(crate) use url::Url;
 
 /// The default timeout for the head of a response, and for each further part of a body that is not a stream. Even

@@ -20,6 +20,8 @@ const QUOTED_CHARS_MAX: usize = 200;
 struct Problem {
     title: String,
     detail: String,
+    /// What has become of a request to a member.
+    outcome: String,
 }
 
 /// Returns the error for an unsuccessful response. `request` is the method and the path of the request, for the
@@ -32,7 +34,7 @@ pub(super) async fn to_error(client: &Client, request: &str, status: StatusCode,
     }
 
     let body = answer.read_up_to(BODY_BYTES_MAX).await.unwrap_or_default();
-    let Problem { title, detail } = serde_json::from_slice(&body).unwrap_or_default();
+    let Problem { title, detail, outcome } = serde_json::from_slice(&body).unwrap_or_default();
     let reason = [detail, title].into_iter().find(|text| !text.is_empty());
     // The reason may quote what other users have written.
     let reason = reason.map(|text| Vec::from_iter(text.lines().map(output::escape)).join("\n"));
@@ -45,6 +47,7 @@ pub(super) async fn to_error(client: &Client, request: &str, status: StatusCode,
 
     // `Error::Lost` means that the request may or may not have been carried out.
     match (client, status.as_u16(), reason) {
+        (_, _, Some(reason)) if outcome == "may_have_run" => Error::Unconfirmed(reason),
         (Client::Server(_), 502..=504, Some(reason)) => Error::Lost(reason),
         (Client::Server(_), 502..=504, None) => client.lost_error(&format_args!("its proxy answers {status}")),
         (_, 401, Some(_)) if client.token().is_some() => {

@@ -1,4 +1,4 @@
-//! Implements `hearsay request`, which sends a query to one member through the local agent, and writes the response to
+//! Implements `hearsay request`, which sends a request to one member through the local agent, and writes the response to
 //! standard output.
 
 use std::time::Duration;
@@ -14,20 +14,20 @@ use crate::output;
 pub(crate) struct RequestArguments {
     /// Name or address of the member.
     to: String,
-    /// Name of the query that its handlers see.
+    /// Name of the request, by which its handlers select it.
     name: String,
-    /// Text for the application. With - it is read from standard input.
+    /// Text for the application, of up to 1 MiB. With - it is read from standard input.
     #[arg(default_value = "", hide_default_value = true)]
     payload: String,
-    /// Longest time to wait for the response, at most 55s. The handler may have run even if none comes.
+    /// Longest time to wait for the response, at most 55s. If the handler may have run without one, the exit code is 4.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
     timeout: Duration,
-    /// Allow a payload of up to 1 MiB instead of about 1 kB.
-    #[arg(long)]
-    long: bool,
-    /// Wait for a turn while the agent has too many open requests, instead of failing.
-    #[arg(long)]
-    wait: bool,
+    /// Has no effect, since every request may be long.
+    #[arg(long = "long", hide = true)]
+    _long: bool,
+    /// Has no effect, since every request waits for room.
+    #[arg(long = "wait", hide = true)]
+    _wait: bool,
 }
 
 impl RequestArguments {
@@ -37,8 +37,6 @@ impl RequestArguments {
             ("to", json!(self.to)),
             ("name", json!(self.name)),
             ("timeout", json!(timeout)),
-            ("long", json!(self.long.then_some(true))),
-            ("wait", json!(self.wait.then_some(true))),
         ];
         let payload = super::read_payload_up_to(self.payload, gossip_node::REQUEST_MAX)?;
         let body = payload_body(&payload, fields);

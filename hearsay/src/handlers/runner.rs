@@ -17,7 +17,7 @@ use super::replay::HandledEvents;
 use super::roster::{Member, MemberState};
 use super::schedule::HandlerSchedule;
 use super::{BusyMarker, Handler, ReplayDetector};
-use crate::client::{Client, ResponseReader, encode, parse};
+use crate::client::{Client, ResponseReader, history_selection, parse};
 use crate::error::Error;
 use crate::event::{Event, now_ms, payload_body};
 
@@ -287,6 +287,7 @@ impl HandlerRunner {
             .handlers
             .iter()
             .any(|handler| handler.filter.matches_by_name(event));
+        let mut has_taken = !event.request;
         for handler in &self.handlers {
             if !handler.filter.matches(event) || except.contains(handler) {
                 continue;
@@ -296,6 +297,11 @@ impl HandlerRunner {
             let is_parallel = self.options.parallel > 1 && event.address.is_none();
             while is_parallel && self.running.len() >= self.options.parallel {
                 self.running.join_next().await;
+            }
+
+            // A request is taken only when a handler is free, so that it goes to an idle worker.
+            if !std::mem::replace(&mut has_taken, true) && !self.take_request(event, is_named).await {
+                return;
             }
 
             // If the agent has ended, the request fails, and the remaining entries are handled with its last known
@@ -328,6 +334,13 @@ impl HandlerRunner {
                 task.await;
             }
         }
+    }
+
+    /// Takes a request, unless another worker of the agent has it or it is over. A handler that does not select it by
+    /// name may only be logging it, so that one leaves it to the workers too.
+    async fn take_request(&self, request: &Event, is_named: bool) -> bool {
+        let path = format!("/api/requests/{}/take?shared={}", request.id, !is_named);
+        self.client.send("POST", &path, "").await.is_ok()
     }
 }
 
@@ -381,9 +394,8 @@ async fn run_handler(
 
 /// Opens the stream of the entries that `filter` selects, beginning after the entry with the number `after`.
 async fn open_history(client: &Client, filter: &str, after: u64) -> Result<ResponseReader, Error> {
-    client
-        .open_event_stream("GET", &format!("/api/events?what={}&after={after}", encode(filter)), "")
-        .await
+    let path = format!("/api/events?{}&after={after}", history_selection(filter));
+    client.open_event_stream("GET", &path, "").await
 }
 
 /// Returns false if the name of a live member is not known yet. The member list then shows the address in its place.

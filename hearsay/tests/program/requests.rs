@@ -46,7 +46,7 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
         (request("huge"), "more than the 1048576 bytes"),
         (
             n1.run(&["request", "n3", "job", "--timeout", "2s"]),
-            "n3 received the request, but did not respond",
+            "not delivered to n3: no handler has taken",
         ),
         (n1.run(&["request", "n9", "job"]), "there is no member n9"),
     ] {
@@ -58,24 +58,48 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
 }
 
 #[test]
-fn a_handler_gets_a_long_payload_only_with_the_option() {
+fn two_handlers_run_each_request_once() {
+    let sandbox = Sandbox::new(238);
+    let n2 = sandbox.start_agent(2, &[]);
+    let runs = sandbox.path("runs");
+    // Each handler waits for the other's first request, so both must get one.
+    let script = format!(
+        "echo $word >>{0}; until [ $(wc -l <{0}) -ge 2 ]; do sleep 0.05; done",
+        runs.display()
+    );
+    let _handlers = [(); 2].map(|()| spawn_job_handler(&n2, &[], &script));
+
+    // The second handler may not follow the agent yet.
+    let request = |word| {
+        Process(
+            n2.command(&["request", "n2", "job", word, "--timeout", "50s"])
+                .spawn()
+                .unwrap(),
+        )
+    };
+    let _first = request("a");
+    until("both run", || {
+        n2.run(&["request", "n2", "job", "b", "--timeout", "1s"]).code == Some(0)
+    });
+
+    for word in ["c", "d", "e"] {
+        assert_eq!(request(word).wait_for_exit(), Some(0));
+    }
+    let mut words: Vec<_> = fs::read_to_string(runs).unwrap().lines().map(str::to_owned).collect();
+    words.retain(|word| word != "b");
+    assert_eq!(words, ["a", "c", "d", "e"]);
+}
+
+#[test]
+fn a_handler_gets_a_long_payload() {
     let sandbox = Sandbox::new(237);
     let [n1, n2, _n3] = sandbox.start_three_agents();
     let _handler = spawn_job_handler(&n2, &[], "wc -c");
 
     // JSON escapes this character as six bytes, so no request is longer on its way to the handler.
     let payload = sandbox.write("payload", &format!("\n{}\n", "\u{1}".repeat((1 << 20) - 2)));
-    let request = |flags: &[&str]| {
-        let mut command = n1.command(&[&["request", "n2", "job", "-", "--timeout", "50s"], flags].concat());
-        command.stdin(fs::File::open(&payload).unwrap()).output().unwrap()
-    };
-
-    let refused = request(&[]);
-    assert!(
-        String::from_utf8_lossy(&refused.stderr).contains("set the option long"),
-        "{refused:?}"
-    );
-    let counted = request(&["--long", "--wait"]);
+    let mut command = n1.command(&["request", "n2", "job", "-", "--timeout", "50s"]);
+    let counted = command.stdin(fs::File::open(&payload).unwrap()).output().unwrap();
     assert_eq!(
         String::from_utf8_lossy(&counted.stdout).trim(),
         "1048575",
@@ -106,7 +130,7 @@ fn an_observer_does_not_respond_to_a_request() {
 
     let misspelt = n2.run(&["request", "n1", "laod", "--timeout", "1s"]);
     assert!(
-        misspelt.code == Some(1) && misspelt.stderr.contains("did not respond"),
+        misspelt.code == Some(4) && misspelt.stderr.contains("did not respond"),
         "{misspelt:?}"
     );
 }

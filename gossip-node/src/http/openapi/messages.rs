@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use super::{OperationExt as _, route};
 use crate::http::json::{LineJson, Payload};
 use crate::http::long::SendParameters;
-use crate::http::queries::{AnswerBody, NewQuery, NewRequest, QueryResponse};
+use crate::http::queries::{AnswerBody, NewQuery, QueryResponse};
+use crate::http::requests::{NewRequest, RequestProblem, TakeOneParameters, TakeParameters};
 use crate::http::routes::{EventResponse, NewEvent, NewMessage};
 use crate::http::stream::EventsParameters;
 
@@ -67,13 +68,33 @@ fn describe_events_and_queries(api: &mut Api) {
     )
     .with(
         "description",
-        "The titles of 409: `request failed` with the member's error, `not answered`, `no response`. After \
-             `not delivered` and `older release`, no handler has run.",
+        "Each error has the field `outcome`: `not_run`, `refused` by the handler, or `may_have_run`.",
     )
     .body::<NewRequest>()
     .returns::<Payload<'_>>(200, "The response")
-    .fails_without_room()
-    .fails(&["NotValid", "NotFound", "Conflict", "TooLong"]);
+    .returns_as::<RequestProblem>(409, "application/problem+json", "There is no response.")
+    .fails(&["NotValid", "NotFound", "TooLong"]);
+
+    route(
+        api,
+        "POST /api/requests/take",
+        "Take the next request, which no other worker then gets",
+    )
+    .with("description", "Respond with `POST /api/queries/{id}/answer`.")
+    .query::<TakeParameters>()
+    .returns::<LineJson<'_>>(200, "The request, as an entry of the history")
+    .returns_nothing(204, "None came within 10 s")
+    .fails(&["NotValid"]);
+
+    route(
+        api,
+        "POST /api/requests/{id}/take",
+        "Take a request that a stream with `observe` has shown",
+    )
+    .segment::<u64>("id", "Number of the event with the request")
+    .query::<TakeOneParameters>()
+    .returns_nothing(204, "Taken")
+    .fails(&["NotValid", "Conflict"]);
 }
 
 fn describe_messages(api: &mut Api) {

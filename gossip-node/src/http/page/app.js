@@ -55,9 +55,9 @@ function show(event) {
 async function follow() {
   for (;;) {
     try {
-      if (!events.value.length) events.value = (await get('api/events?limit=100')).reverse()
+      if (!events.value.length) events.value = (await get('api/events?limit=100&observe=true')).reverse()
       const after = events.value[0]?.id ?? 0
-      const stream = await call('GET', `api/events?after=${after}`, undefined, 'text/event-stream')
+      const stream = await call('GET', `api/events?after=${after}&observe=true`, undefined, 'text/event-stream')
       await refresh()
       problem.value = ''
       await read(stream, show)
