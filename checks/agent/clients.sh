@@ -71,7 +71,7 @@ expect '"field":"name"' 2 C http://agent/api/events -d '{}'
 expect 401 2 curl -s -w '%{http_code}' http://127.0.0.1:7402/api/self
 token=$(hearsay page | cut -d'#' -f2)
 (cd "$work" && schemathesis run http://127.0.0.1:7402/api/openapi.json -H "Authorization: Bearer $token" \
-    --exclude-path-regex '(leave|join|queries|requests)$' --max-examples 30 \
+    --exclude-path-regex '(leave|join|queries|requests|take)$' --max-examples 30 \
     -c not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance) \
     >"$work/schemathesis.log" 2>&1 || { tail -n 60 "$work/schemathesis.log"; exit 1; }
 echo 'ok       schemathesis'

@@ -78,7 +78,7 @@ def page(scene: Scene) -> None:
     browser.picture("agent", 570)
 
     # A request may have 1 MiB, of which the page shows only the beginning.
-    run(*hearsay("web2", "request", "--long", "web1", "load", "x" * 100_000))
+    run(*hearsay("web2", "request", "web1", "load", "x" * 100_000))
     browser.see("x…", ".events")
     for width in (WIDE, NARROW):
         browser.resize(width)

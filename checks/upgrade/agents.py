@@ -7,12 +7,13 @@
 import contextlib
 import itertools
 import json
+import re
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from lib.harness import Failure, Scene, equal, free_port, run, until
+from lib.harness import Failure, Scene, equal, expect, free_port, run, until
 from upgrade.programs import Programs, main
 
 
@@ -100,14 +101,27 @@ def flowing(name: str, origins: list[Agent], receivers: list[Agent]) -> Iterator
     until(faults, {}, f"the events {name} that are lost or repeated")
 
 
+def expect_refusal(request: Callable[[], str]) -> None:
+    """A request between the two releases fails as not run, with the remedy."""
+    try:
+        response = request()
+    except Failure as error:
+        expect(re.search(r"not (run|delivered).*upgrade", str(error)), f"the refusal is {error}")
+    else:
+        raise Failure(f"a request between the releases got {response!r}")
+
+
 def exchange(sender: Agent, receiver: Agent, word: str) -> None:
-    """A query, a request, tags and state pass from one agent to another."""
+    """A query, tags and state pass from one agent to another, and so does a request within one release."""
     query = ["query", "shout", word, "--to", receiver.name, "--timeout", "2s"]
     # The handler may not have subscribed yet.
     until(lambda: sender.attempt(*query), f"{receiver.name}  {word.upper()}", f"the query of {sender.name}")
     # Each command line also works with the other's agent.
-    response = sender.run("request", receiver.name, "shout", word, client=receiver.program)
-    equal(response, word.upper(), f"the response to {sender.name}")
+    request = ["request", receiver.name, "shout", word]
+    if sender.program == receiver.program:
+        equal(sender.run(*request), word.upper(), f"the response to {sender.name}")
+    else:
+        expect_refusal(lambda: sender.run(*request, client=receiver.program))
 
     sender.run("tags", f"word={word}")
     until(lambda: f"word={word}" in receiver.run("members"), True, f"the tag of {sender.name}")
@@ -146,7 +160,7 @@ def upgrade(scene: Scene, programs: Programs, *flags: object) -> None:
 
 
 def plain(scene: Scene, programs: Programs) -> None:
-    """No event is lost, and queries, requests, tags and state pass between the versions."""
+    """No event is lost, and queries, tags and state pass between the versions. Requests are refused between them."""
     upgrade(scene, programs)
 
 

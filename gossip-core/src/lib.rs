@@ -1,71 +1,14 @@
-//! A gossip membership protocol that performs no IO of its own, and needs no `std`.
+#![doc = include_str!("../README.md")]
 //!
-//! A [`Node`] is one member of a cluster. It learns which members are alive (SWIM with Lifeguard), and exchanges
-//! events, queries and messages with them. It has no socket, clock or thread. Your loop, the *driver*, gives it
-//! datagrams and the time, and takes from it the datagrams to send, the [`Event`]s for the application, and one
-//! deadline. For tokio, the crate `gossip-node` has that loop. Its agents and these nodes work in one cluster.
-//!
-//! # A whole member
-//! ```
-//! use std::net::{SocketAddr, UdpSocket};
-//! use std::time::Duration;
-//!
-//! use gossip_core::{Event, Instant, Node, frame};
-//!
-//! let socket = UdpSocket::bind("127.0.0.1:0")?;
-//! let started = std::time::Instant::now();
-//! let now = || Instant::from(started.elapsed());
-//!
-//! // The random bytes come from the crate `getrandom`, version 0.3 or later.
-//! let mut node = Node::builder(socket.local_addr()?).name("sensor").start(now(), getrandom::fill)?;
-//! let seeds: Vec<SocketAddr> = Vec::new(); // The addresses of some members, unless this is the first.
-//! node.join(now(), seeds)?;
-//! node.broadcast(now(), "hello", b"from a sensor")?;
-//! # node.leave(now())?;
-//!
-//! let mut buffer = [0; 2048];
-//! loop {
-//!     while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
-//!         // A datagram that cannot be sent is like a lost one, which the protocol tolerates.
-//!         let _ = socket.send_to(&buffer[..transmit.len], transmit.to);
-//!     }
-//!
-//!     while let Some(event) = node.poll_event() {
-//!         match event {
-//!             Event::MemberChanged { addr, state, .. } => println!("{addr} is {state:?}"),
-//!             Event::UserEvent { id, payload, .. } => println!("{}: {:?}", id.origin, frame::decode_event(&payload)),
-//!             _ => {}
-//!         }
-//!     }
-//!
-//!     // There is no deadline once the node has left, after `node.leave(now())`.
-//!     let Some(deadline) = node.poll_timeout() else { break };
-//!     socket.set_read_timeout(Some(deadline.since(now()).max(Duration::from_millis(1))))?;
-//!     if let Ok((len, from)) = socket.recv_from(&mut buffer) {
-//!         node.handle_datagram(now(), from, &buffer[..len]);
-//!     }
-//!     node.handle_timeout(now());
-//! }
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
-//!
-//! | to | call | the other members get |
-//! |---|---|---|
-//! | join, and leave | [`join`](Node::join), [`leave`](Node::leave) | [`Event::MemberChanged`] |
-//! | list the members | [`members`](Node::members), [`Member::name`], [`frame::decode_tags`] | |
-//! | notify all members | [`broadcast`](Node::broadcast) | [`Event::UserEvent`], or [`Event::EventsMissed`] |
-//! | ask all members | [`query`](Node::query), and there [`respond`](Node::respond) | [`Event::Query`] |
-//! | send to one member | [`send_message`](Node::send_message) | [`Event::Message`], unless it is lost |
-//! | change name or tags | [`set_metadata`](Node::set_metadata) | [`Event::MetadataChanged`] |
-//! | find the owner of a key | [`rendezvous`] | |
-//! | survive a restart | [`snapshot`](Node::snapshot), [`NodeBuilder::restore`] | [`Event::MemberRestarted`] |
-//!
-//! A payload has about 1 kB at most. [`Config`] has the timing and the limits, and [`Counters`] count everything that
-//! is dropped. An [`Address`] is a `SocketAddr`, a `u16`, or a type of your own. `docs/guide.md` has further examples.
-//!
-//! All features are off by default. `keyring` encrypts and authenticates ("seals") datagrams. `typed` adds serde, typed
-//! payloads and recordings. `protocol` reads a [`Config`] from files, and needs std.
-
+//! [`broadcast`]: Node::broadcast
+//! [`join`]: Node::join
+//! [`leave`]: Node::leave
+//! [`members`]: Node::members
+//! [`query`]: Node::query
+//! [`respond`]: Node::respond
+//! [`send_message`]: Node::send_message
+//! [`set_metadata`]: Node::set_metadata
+//! [`snapshot`]: Node::snapshot
 #![no_std]
 #![forbid(unsafe_code)]
 

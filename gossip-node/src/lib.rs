@@ -2,6 +2,7 @@
 //!
 //! [`answer`]: Agent::answer
 //! [`ask`]: Agent::ask
+//! [`call`]: Agent::call
 //! [`drain`]: Agent::drain
 //! [`event`]: Agent::event
 //! [`join_through`]: Agent::join_through
@@ -10,6 +11,7 @@
 //! [`query`]: Agent::query
 //! [`requests`]: Agent::requests
 //! [`send`]: Agent::send
+//! [`serve`]: Agent::serve
 //! [`set_state`]: Agent::set_state
 //! [`state`]: Agent::state
 //! [`wait_until_seen`]: Agent::wait_until_seen

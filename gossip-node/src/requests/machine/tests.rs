@@ -283,3 +283,21 @@ fn damaged_packets_are_counted_and_cause_no_panic() {
     }
     assert!(dropped_count > 0);
 }
+
+#[test]
+fn the_stored_packets_bring_a_request_and_a_response() {
+    let (now, member) = (Instant::ZERO, address(2));
+    let mut machine = Machine::new(now, address(1), 0);
+    machine.ensure_link(now, member, Duration::default);
+    machine.call(member, 7, "ping".into(), Instant::from_millis(1));
+
+    let mut stored = Bytes::from_static(include_bytes!("../../../tests/fuzz/corpus/requests/all"));
+    while let Some(&len) = stored.first() {
+        machine.on_packet(now, member, stored.split_to(1 + usize::from(len)).slice(1..));
+    }
+
+    assert!(matches!(machine.poll_output(), Some(Output::Arrived { request, .. }) if request == "ping"));
+    let response = Outcome::Replied(Verdict::Response, "pong".into());
+    assert!(matches!(machine.poll_output(), Some(Output::Finished { token: 7, outcome }) if outcome == response));
+    assert!(!machine.has_link(member), "the last packet closes the link");
+}
