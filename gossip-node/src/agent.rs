@@ -15,6 +15,7 @@ use crate::handle::Handle;
 use crate::history::{Events, HistoryReader};
 use crate::news::INTRODUCTION_TIMEOUT;
 use crate::requests::Inbox;
+use crate::shards::ShardSets;
 use crate::socket::receive_buffer_overflows;
 use crate::{Driver, Error, Member, Target, members};
 
@@ -36,6 +37,7 @@ pub struct Agent {
     pub(crate) reader: HistoryReader,
     /// The access to the requests that wait for the application.
     pub(crate) inbox: Inbox,
+    pub(crate) shard_sets: ShardSets,
     address: SocketAddr,
     /// A channel that closes when the agent has ended.
     pub(crate) ended: watch::Receiver<()>,
@@ -46,6 +48,7 @@ impl Agent {
         handle: Handle,
         reader: HistoryReader,
         inbox: Inbox,
+        shard_sets: ShardSets,
         address: SocketAddr,
         ended: watch::Receiver<()>,
     ) -> Self {
@@ -54,6 +57,7 @@ impl Agent {
             publish_locks: Arc::default(),
             reader,
             inbox,
+            shard_sets,
             address,
             ended,
         }
@@ -127,6 +131,7 @@ impl Agent {
             .with(|driver| (driver.counters(), driver.network.socket.bound_address()))
             .await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
+        self.shard_sets.count(&mut counters);
         Ok(counters)
     }
 

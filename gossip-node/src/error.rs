@@ -124,6 +124,24 @@ pub enum Error {
         /// The cause and its remedy.
         reason: String,
     },
+    /// No member has served a key of the set of shards with this name in time. The call has not run.
+    #[error(
+        "no member has served this key of the shards {0:?} in time: \
+         check that members call serve_shards with this name and reach each other, or wait longer"
+    )]
+    KeyNotServed(String),
+    /// Keys of a set of shards have not reached another member. After a drain they are still here, and after a leave
+    /// their states are lost.
+    #[error(
+        "no other member has taken {keys} keys of the shards {name:?}: \
+         see the log, and check that another one serves them, is reachable, and is not draining"
+    )]
+    ShardsNotHandedOver {
+        /// The name of the set.
+        name: String,
+        /// The number of keys.
+        keys: usize,
+    },
 }
 
 impl Error {

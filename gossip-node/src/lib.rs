@@ -89,6 +89,7 @@ mod seen;
 #[cfg(feature = "serf")]
 pub mod serf;
 mod serf_settings;
+mod shards;
 mod snapshot_file;
 mod socket;
 mod stamp;
@@ -138,6 +139,7 @@ pub use requests::{CALL_TIMEOUT, Call, CallError, REQUEST_MAX, RESPONSE_MAX, Req
 pub use roster::{MemberChange, MemberWatch};
 #[doc(hidden)]
 pub use serf_settings::SerfSettings;
+pub use shards::{ShardCall, ShardService, Shards};
 #[doc(hidden)]
 pub use socket::receive_buffer_overflows;
 pub use stamp::Stamp;
@@ -161,6 +163,9 @@ mod book {
 
     #[doc = include_str!("../../docs/library/state.md")]
     mod state {}
+
+    #[doc = include_str!("../../docs/library/shards.md")]
+    mod shards {}
 
     #[doc = include_str!("../../docs/library/owners.md")]
     mod owners {}

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_core::Stream;
 use gossip_core::rendezvous::{KeyHash, MemberHash};
+use tokio::time::Instant;
 
 use crate::{Agent, Driver, Error, Events, Member, Tags};
 
@@ -100,6 +101,7 @@ pub struct OwnerWatch {
 
 impl Agent {
     /// Returns a watch that tells which live member owns a key. When a member joins or leaves, only its own keys move.
+    /// For keys with state that should move with them, use [`serve_shards`](Self::serve_shards) instead.
     ///
     /// A member's keys follow from its name, so it gets the same ones after a restart at another address. Members
     /// that are built on `gossip-core` alone own keys too, unless you select the owners by a tag.
@@ -123,23 +125,26 @@ impl Agent {
         OwnerWatch::new(self.clone(), Tags::new())
     }
 
-    /// Gives up this agent's keys, and waits until every live member knows that. The agent stays a member, so it can
-    /// hand its data to the new owners before it leaves.
+    /// Gives up this agent's keys, and waits until every live member knows that. The agent stays a member.
     ///
-    /// Writes may still be on their way afterwards, so refuse them before the last handover. Until that is done, a
-    /// reader that misses a key at its new owner has to ask this member. The example `cache` in the repository does
-    /// both.
+    /// It also waits until the states of its [`Shards`](crate::Shards) are at their new owners. Data that you keep for
+    /// keys of [`watch_owners`](Self::watch_owners) are yours to hand over.
     ///
     /// This sets the tag [`DRAINING_TAG`], which stays until [`undrain`](Self::undrain) or a restart.
     ///
     /// # Errors
     /// Fails without draining if the agent has not joined, or if all other members are dead. The other errors of
-    /// [`wait_until_seen`](Self::wait_until_seen) come after the tag is set.
+    /// [`wait_until_seen`](Self::wait_until_seen) come after the tag is set, and so does
+    /// [`Error::ShardsNotHandedOver`].
     pub async fn drain(&self, timeout: Duration) -> Result<(), Error> {
+        let began_at = Instant::now();
         self.with(Driver::check_can_be_seen).await??;
         self.change_tags(vec![(DRAINING_TAG.to_owned(), Some(DRAINING_VALUE.to_owned()))])
             .await?;
-        self.wait_until_seen(timeout).await.map(drop)
+        self.wait_until_seen(timeout).await?;
+        self.shard_sets
+            .wait_until_drained(timeout.saturating_sub(began_at.elapsed()))
+            .await
     }
 
     /// Takes this agent's keys back, and waits until every live member knows that.

@@ -27,6 +27,7 @@ use crate::network::Network;
 use crate::paths::Paths;
 use crate::queries::INCOMING_QUERIES_MAX;
 use crate::seeds::{FoundSeeds, SeedSource, SourceAnswer};
+use crate::shards::ShardSets;
 use crate::snapshot_file::SnapshotFile;
 use crate::socket::{OpenedSocket, Socket};
 use crate::state::{Replication, StateUpdates};
@@ -199,7 +200,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     let mut driver = Driver::new(node, network, parts);
     driver.has_program_keys = has_program_keys;
     driver.change_state(initial_state)?;
-    launch_driver(driver, timer, (handle, calls), file, folder_lock)
+    launch_driver(driver, timer, (handle, calls), file, folder_lock, random()?)
 }
 
 /// Returns true if neither the settings nor the snapshot say anything about the agent's network.
@@ -256,6 +257,7 @@ fn launch_driver(
     (handle, calls): (Handle, mpsc::Receiver<DriverCall>),
     file: Option<SnapshotFile>,
     folder_lock: Option<DataFolderLock>,
+    process_id: u64,
 ) -> Result<(Agent, Events), Error> {
     let local = driver.node.local();
     driver.request(Request::KeepQueries { max: INCOMING_QUERIES_MAX })?;
@@ -270,7 +272,8 @@ fn launch_driver(
     let inbox = driver.requests.inbox.clone();
     let events = Events::new(reader.clone(), after_event, inbox.clone(), handle.clone());
     let ended = spawn_driver(driver, timer, calls, file, folder_lock);
-    Ok((Agent::new(handle, reader, inbox, local, ended), events))
+    let shard_sets = ShardSets::new(process_id);
+    Ok((Agent::new(handle, reader, inbox, shard_sets, local, ended), events))
 }
 
 /// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a

@@ -29,22 +29,6 @@ fn run_example(example: &str) -> String {
 }
 
 #[test]
-fn only_the_shards_of_a_failed_worker_move() {
-    let text = run_example("sharding");
-    // Each line has two words of heading, and then the worker of each of the 12 shards.
-    let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split(' ').skip(2).collect()).collect();
-    assert_eq!(lines.iter().map(Vec::len).collect::<Vec<_>>(), [12, 12], "{text}");
-    assert!(lines[0].contains(&"c") && !lines[1].contains(&"c"), "{text}");
-    assert!(
-        lines[0]
-            .iter()
-            .zip(&lines[1])
-            .all(|(before, after)| before == after || *before == "c"),
-        "{text}"
-    );
-}
-
-#[test]
 fn the_example_prints_the_member_and_its_event() {
     let text = run_example("hello");
     // Cut off the time of day.

@@ -34,7 +34,7 @@ spec:
     metadata:
       labels: { app: cache }
     spec:
-      # The program takes up to 20 s to hand its keys over, and then leaves the cluster.
+      # The program hands its keys over before it ends. If nobody takes them, it gives up after 15 s.
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true

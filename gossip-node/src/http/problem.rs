@@ -27,7 +27,9 @@ impl From<Error> for Problem {
             Error::Overloaded => Self::new(429, "no room", error),
             // The agent has left, but no member has confirmed some of its events.
             Error::NotHandedOver(_) => Self::new(409, "events not handed over", error),
-            Error::StateNotHandedOver => Self::new(409, "state not handed over", error),
+            Error::StateNotHandedOver | Error::ShardsNotHandedOver { .. } => {
+                Self::new(409, "state not handed over", error)
+            }
             Error::NotSynced(_) => Self::new(409, "not synced", error),
             Error::NotSeen(_) => Self::new(409, "not seen", error),
             Error::RequestFailed { .. } => Self::new(409, "request failed", error),
@@ -37,7 +39,7 @@ impl From<Error> for Problem {
             Error::NoResponse(_) => Self::new(409, "no response", error),
             Error::StateTooLarge { .. } => Self::new(413, "state too large", error).at("value"),
             Error::StateMissing(_) => Self::new(409, "state missing", error),
-            Error::NotDelivered { .. } => Self::new(409, "not delivered", error),
+            Error::NotDelivered { .. } | Error::KeyNotServed(_) => Self::new(409, "not delivered", error),
             Error::Unconfirmed { .. } => Self::new(504, "not confirmed", error),
             Error::Refused(error) => refusal(error),
             Error::Ended | Error::Bind { .. } => Self::new(503, "the agent has ended", error),

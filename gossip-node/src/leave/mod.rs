@@ -43,6 +43,9 @@ impl Agent {
     /// Leaves the cluster gracefully. It hands the accepted events and answers and the last state over to other
     /// members, announces the leave, and ends the agent for all its handles.
     ///
+    /// Before all that, it hands the keys of its [`Shards`](crate::Shards) over. If the others take none for 15 s, it
+    /// leaves with [`Error::ShardsNotHandedOver`].
+    ///
     /// Handlers get 5 s to finish the requests that they have taken. All other requests are refused as not run.
     ///
     /// # Errors
@@ -64,9 +67,11 @@ impl Agent {
     /// # Errors
     /// The same as for [`leave`](Self::leave), except for those that the options allow.
     pub async fn leave_with(self, options: LeaveOptions) -> Result<(), Error> {
+        let shards_result = self.shard_sets.leave().await;
         let mut outcome = self.with(Driver::begin_handover).await?;
         let lost = *outcome.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
         self.wait_until_ended().await;
+        shards_result?;
 
         match lost.and_then(HandoverLoss::error) {
             Some(Error::StateNotHandedOver) if options.allow_unconfirmed_state => Ok(()),

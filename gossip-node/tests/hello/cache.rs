@@ -53,7 +53,7 @@ fn call(member: usize, method: &str, key: usize, body: String) -> Response {
 }
 
 #[test]
-fn the_cache_keeps_every_acknowledged_key_through_a_rolling_restart() {
+fn the_cache_takes_every_write_and_keeps_every_key_through_a_rolling_restart() {
     let mut members: Vec<CacheMember> = (1..=3).map(CacheMember::start).collect();
     until("all members serve", || (1..=3).all(is_ready));
 
@@ -61,9 +61,9 @@ fn the_cache_keeps_every_acknowledged_key_through_a_rolling_restart() {
     let mut acknowledged = Vec::new();
     let mut write_through = |member: usize| {
         for key in keys.by_ref().take(10) {
-            if call(member, "PUT", key, value(key)).status == 200 {
-                acknowledged.push(key);
-            }
+            let response = call(member, "PUT", key, value(key));
+            assert_eq!(response.status, 200, "{}", response.body);
+            acknowledged.push(key);
         }
     };
     (1..=3).for_each(&mut write_through);
@@ -84,7 +84,6 @@ fn the_cache_keeps_every_acknowledged_key_through_a_rolling_restart() {
         });
     }
 
-    assert!(acknowledged.len() >= 60, "{} keys", acknowledged.len());
     for key in acknowledged {
         let response = call(key % 3 + 1, "GET", key, String::new());
         assert!(response.body == value(key), "key {key}: status {}", response.status);

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use gossip_core::raw::Request;
 use gossip_core::{Event, HELLO_QUESTION, Node, frame};
-use gossip_node::{Agent, Error, EventKind, MemoryNetwork, MemoryTransport, Query, Transport as _};
+use gossip_node::{Agent, Error, EventKind, MemoryNetwork, MemoryTransport, Query, ShardService, Transport as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{S, address, builder};
@@ -125,8 +125,9 @@ async fn an_agent_does_not_wait_for_what_only_agents_can_do() {
     assert_eq!(newcomer.get_state("n1", "key").await.unwrap().unwrap(), "value");
 }
 
-/// Runs a member that responds to a hello as an agent of release 0.1.3 does.
-async fn run_old_agent(network: MemoryNetwork) {
+/// Runs a member that responds to a hello as an older agent does. The capabilities of release 0.1.3 are 0b011, and
+/// those of 0.1.4 are 0b111.
+async fn run_old_agent(network: MemoryNetwork, capabilities: u8) {
     let mut socket = network.bind(address(2)).unwrap();
     let started = Instant::now();
     let now = || gossip_core::Instant::from(started.elapsed());
@@ -141,7 +142,6 @@ async fn run_old_agent(network: MemoryNetwork) {
             if let Event::ServiceMessage { from, payload, .. } = event
                 && let Some([1, call_id @ ..]) = payload.strip_suffix(HELLO_QUESTION)
             {
-                let capabilities = 0b011;
                 let payload = [&[0], call_id, &[capabilities]].concat().into();
                 node.request(now(), Request::SendService { to: from, payload }).unwrap();
             }
@@ -154,7 +154,7 @@ async fn run_old_agent(network: MemoryNetwork) {
 async fn work_with_an_agent_that_is_too_old_is_refused_with_its_name() {
     let network = MemoryNetwork::seeded(1);
     let (agent, _) = builder(&network, 1).start().await.unwrap();
-    tokio::spawn(run_old_agent(network.clone()));
+    tokio::spawn(run_old_agent(network.clone(), 0b011));
     sleep(S(2)).await;
 
     for error in [
@@ -193,5 +193,47 @@ async fn the_first_event_of_a_member_has_its_name() {
             }
             sensor.abort();
         }
+    }
+}
+
+struct Echo;
+
+impl ShardService for Echo {
+    type State = ();
+    type Request = u8;
+    type Response = u8;
+
+    async fn start(&self, _key: &str) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        Ok(())
+    }
+
+    async fn handle(&self, _key: &str, (): &mut (), byte: u8) -> Result<u8, Box<dyn std::error::Error + Send + Sync>> {
+        Ok(byte)
+    }
+
+    fn merge(&self, (): &mut (), (): ()) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_the_sensor_nor_an_agent_of_the_last_release_owns_shards() {
+    for is_sensor in [true, false] {
+        let network = MemoryNetwork::seeded(1);
+        let (agent, _) = builder(&network, 1).start().await.unwrap();
+        let shards = agent.serve_shards("echo", Echo).unwrap();
+        shards.call("0", &0).await.unwrap();
+        if is_sensor {
+            tokio::spawn(run_sensor(network.clone(), Greeting::Never));
+        } else {
+            tokio::spawn(run_old_agent(network.clone(), 0b111));
+        }
+        sleep(S(2)).await;
+
+        for byte in 0..10 {
+            assert_eq!(shards.call(&byte.to_string(), &byte).await.unwrap(), byte);
+        }
+        assert_eq!((agent.members_now().len(), shards.local_key_count()), (2, 10));
+
+        // The leave fails unless it learns that the other member takes no part.
+        agent.leave().await.unwrap();
     }
 }
