@@ -211,6 +211,39 @@ pub enum Request<A> {
     /// Says that the driver is an agent, which responds to the calls of other agents itself.
     #[doc(hidden)]
     ServeCalls,
+    /// Reports what has happened to the idle connection to a [watched](crate::Node::watched) member.
+    Evidence {
+        /// The member.
+        member: A,
+        /// The member's [life](crate::Member::life) when the connection was established.
+        life: u32,
+        /// What has happened.
+        evidence: Evidence,
+    },
+}
+
+/// What a driver has seen of its idle connection to a member, for [`Request::Evidence`].
+///
+/// When an established connection ends without the member's goodbye, the driver reports `Closed` or `Broken`. It then
+/// opens a new connection at once, and reports if that is refused or accepted. The node pings the member meanwhile, and
+/// draws no conclusion if the member answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Evidence {
+    /// The member's own host has closed the connection in good order, as a kernel does for a process that has ended.
+    /// The member is dead unless it answers within [`probe_timeout`](Config::probe_timeout).
+    Closed,
+    /// The connection has ended in a way that something in between may have caused: by a reset, or through a proxy. The
+    /// member is suspected unless it answers within `probe_timeout`.
+    Broken,
+    /// The new connection was refused. After `Closed`, the member has only about one more round trip to answer.
+    Refused {
+        /// The time that the refusal took.
+        after: Duration,
+    },
+    /// The new connection was accepted, so the process may only be slow. This cancels `Closed` and `Broken`.
+    Accepted,
 }
 
 /// Result of an accepted input.

@@ -200,4 +200,14 @@ counters! {
     /// Either the member at the other end is not live, this node cannot relay at present, or the message is too long,
     /// malformed or of a kind that is never relayed.
     detours_refused,
+    /// Times that this node began to ping a member because the idle connection to it had ended without a goodbye.
+    inquiries,
+    /// Inquiries that ended because the member answered, or because its host accepted a new connection.
+    inquiries_refuted,
+    /// Members that this node declared dead at the end of an inquiry.
+    kills_detected,
+    /// Members that this node declared dead because another member reported that their process had ended.
+    kills_reported,
+    /// Datagrams with such reports that were not sent, because too many had been sent in one gossip round.
+    kill_notices_dropped,
 }

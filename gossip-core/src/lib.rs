@@ -58,7 +58,7 @@ pub mod typed;
 ///
 /// Other programs need none of this, because [`Node`] has a method for each input.
 pub mod raw {
-    pub use crate::api::{Command, Input, InputError, Outcome, Request};
+    pub use crate::api::{Command, Evidence, Input, InputError, Outcome, Request};
     pub use crate::members::MemberTable;
     pub use crate::node::{ADDRESSEES_MAX, Setup};
 }

@@ -31,9 +31,9 @@ use crate::typed::{LIMIT, TypedError, decode, encode};
 /// First bytes of a recording.
 pub const MAGIC: [u8; 8] = *b"hsinputs";
 
-/// The version of the recordings that this code writes. It also reads versions 2 to 4, which earlier releases wrote.
+/// The version of the recordings that this code writes. It also reads versions 2 to 5, which earlier releases wrote.
 /// Without the feature `keyring`, recordings have fewer fields and another version number.
-pub const RECORDING_VERSION: u16 = VERSION_OFFSET + 5;
+pub const RECORDING_VERSION: u16 = VERSION_OFFSET + 6;
 
 /// The amount that is added to each version number in a build without the feature `keyring`.
 const VERSION_OFFSET: u16 = if cfg!(feature = "keyring") { 0 } else { 0x8000 };

@@ -151,7 +151,8 @@ impl Agent {
     }
 
     /// Stops the agent without announcing a leave, and without handing its events over to other members. If the agent
-    /// is back within three seconds, the other members do not declare it dead.
+    /// is back within three seconds, the other members do not declare it dead. They do so at once if its process ends
+    /// without this call.
     ///
     /// # Errors
     /// Returns [`Error::Ended`] if the agent has already ended.

@@ -33,6 +33,7 @@ use crate::timer::{Time, Timer};
 use crate::uploads::UploadStore;
 use crate::wall::WallClock;
 use crate::warnings::{Diagnosis, Warnings};
+use crate::watch::Watch;
 
 /// The maximum number of datagrams that are read in one go, before timers and callers get their turn.
 const READ_BATCH_MAX: usize = 64;
@@ -82,6 +83,8 @@ pub struct Driver {
     pub(crate) state: Replication,
     #[cfg(feature = "long-messages")]
     pub(crate) long_messages: crate::long::LongMessages,
+    /// The idle connections that show when a member's process is killed.
+    pub(crate) watch: Watch,
     /// The agent's progress in catching up with the cluster.
     pub(crate) sync: SyncProgress,
     pub(crate) background_sync: BackgroundSync,
@@ -115,6 +118,7 @@ pub(crate) struct DriverParts {
     pub(crate) state: Replication,
     #[cfg(feature = "long-messages")]
     pub(crate) long: crate::long::LongMessages,
+    pub(crate) watch: Watch,
     pub(crate) tasks: JoinSet<()>,
 }
 
@@ -168,6 +172,7 @@ impl Driver {
             state,
             #[cfg(feature = "long-messages")]
             long_messages: parts.long,
+            watch: parts.watch,
             sync: SyncProgress::new(parts.has_former_members),
             background_sync: BackgroundSync::default(),
             time,
@@ -297,6 +302,7 @@ impl Driver {
         let deadlines = [
             state_due,
             requests_due,
+            self.serve_watch(now),
             self.node.poll_timeout(),
             self.hook.poll_timeout(),
             self.introduction_due(),
@@ -385,6 +391,7 @@ impl Driver {
             .chain(socket)
             .chain(self.network.counters())
             .chain(self.requests.counters())
+            .chain(self.watch.counters())
             .chain(self.state.counters());
         #[cfg(feature = "long-messages")]
         let all = all.chain(self.long_messages.counters());

@@ -39,6 +39,12 @@ pub trait Hook: Send {
         None
     }
 
+    /// Returns true while the hook lets nothing pass between this agent and `peer`. The agent then keeps no idle
+    /// connection with that member, so that neither learns across the cut that the other was killed.
+    fn cuts_off(&mut self, _at: Instant, _peer: SocketAddr) -> bool {
+        false
+    }
+
     /// Maps the real time `now` to the time that the agent uses. The result must never run backwards.
     fn clock(&mut self, now: Instant) -> Instant {
         now

@@ -44,6 +44,7 @@
 // `owners` tells who owns a key, and `seen` waits until the others have this agent's writes. `parts` splits what does
 // not fit into a datagram, and `uploads` uses it for relayed messages. `exposure` refuses an
 // agent that anybody could join, and `data_folder` keeps a second agent out of the first one's folder.
+// `watch` keeps the idle connections that show when a member's process is killed.
 mod address;
 mod agent;
 mod builder;
@@ -108,6 +109,7 @@ mod uploads;
 mod versions;
 mod wall;
 mod warnings;
+mod watch;
 
 pub use agent::Agent;
 pub use builder::Builder;

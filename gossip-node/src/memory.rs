@@ -10,13 +10,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use gossip_core::raw::{Evidence, Request};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
-use crate::Transport;
+use crate::handle::WeakHandle;
 use crate::wall::WallClock;
+use crate::{Agent, Driver, Error, Transport};
 
 /// The maximum number of datagrams in flight to one address. Further ones are lost.
 const QUEUE_MAX: usize = 4096;
@@ -56,6 +58,8 @@ struct NetworkState {
     queues: BTreeMap<SocketAddr, mpsc::Sender<Datagram>>,
     #[cfg(feature = "long-messages")]
     listeners: BTreeMap<SocketAddr, mpsc::Sender<tokio::io::DuplexStream>>,
+    /// The agent that was last started at each address.
+    agents: BTreeMap<SocketAddr, WeakHandle>,
     /// One side of each partition. Its addresses cannot reach those outside the set.
     partitions: Vec<BTreeSet<SocketAddr>>,
     /// The links that are cut, each listed in both directions.
@@ -105,6 +109,7 @@ impl MemoryNetwork {
             queues: BTreeMap::new(),
             #[cfg(feature = "long-messages")]
             listeners: BTreeMap::new(),
+            agents: BTreeMap::new(),
             partitions: Vec::new(),
             cuts: BTreeSet::new(),
             wall,
@@ -169,6 +174,44 @@ impl MemoryNetwork {
         let mut state = self.lock();
         state.partitions.clear();
         state.cuts.clear();
+    }
+
+    /// Ends an agent as if its process were killed on a host that stays up, so that the others know it within
+    /// milliseconds. For a host that falls silent, use [`Agent::stop`] or [`partition`](Self::partition).
+    ///
+    /// # Errors
+    /// Returns [`Error::Ended`] if the agent has already ended.
+    pub async fn kill(&self, agent: Agent) -> Result<(), Error> {
+        let member = agent.address();
+        agent.stop().await?;
+
+        let latency = self.lock().latency;
+        let round_trip = 2 * latency;
+        for (delay, evidence) in [
+            (latency, Evidence::Closed),
+            (round_trip, Evidence::Refused { after: round_trip }),
+        ] {
+            sleep(delay).await;
+            for other in self.agents_that_reach(member) {
+                let report = move |driver: &mut Driver| {
+                    let life = driver.node.watched().find(|watched| watched.addr == member)?.life();
+                    driver.request(Request::Evidence { member, life, evidence }).ok()
+                };
+                // This fails for the agents that have ended.
+                let _ = other.with(report).await;
+            }
+        }
+        Ok(())
+    }
+
+    fn agents_that_reach(&self, member: SocketAddr) -> Vec<WeakHandle> {
+        let state = self.lock();
+        let others = state.agents.iter().filter(|&(&other, _)| !state.is_cut(other, member));
+        others.map(|(_, agent)| agent.clone()).collect()
+    }
+
+    pub(crate) fn register(&self, address: SocketAddr, agent: WeakHandle) {
+        self.lock().agents.insert(address, agent);
     }
 
     pub(crate) fn wall(&self) -> WallClock {

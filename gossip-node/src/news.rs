@@ -76,6 +76,9 @@ impl Driver {
                 self.on_query(at, id, &payload, respond_within);
             }
             Event::QueryReceipt { id, from, .. } => self.queries.on_receipt(id.sequence, from, self.member_name(from)),
+            Event::ServiceMessage { from, payload, .. } if payload.first() == Some(&crate::watch::WATCH_SERVICE) => {
+                self.watch.receive(from, &payload);
+            }
             // State and requests handle their own service messages. All others are internal calls between agents.
             Event::ServiceMessage { from, payload, .. }
                 if !matches!(payload[..], [STATE_SERVICE | REQUESTS_SERVICE, ..]) =>

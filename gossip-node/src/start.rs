@@ -34,6 +34,7 @@ use crate::state::{Replication, StateUpdates};
 use crate::timer::Timer;
 use crate::wall::WallClock;
 use crate::warnings::{Diagnosis, Warnings, watch_losses};
+use crate::watch::{PortClosed, Watch};
 use crate::{Agent, Config, Error, MemoryNetwork, Transport, seeds};
 use birth::NodeBirth;
 
@@ -60,6 +61,12 @@ impl Default for StartInputs {
             state: StateUpdates::new(),
         }
     }
+}
+
+/// What an agent must have given up before it has ended, so that the next one can start in its place.
+struct Held {
+    folder_lock: Option<DataFolderLock>,
+    tcp_closed: Option<PortClosed>,
 }
 
 /// Starts an agent on a new thread with a runtime of its own. The thread ends with the agent.
@@ -123,7 +130,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         socket_config.bind = Some(CONFINED_BIND.to_owned());
     }
     #[cfg_attr(not(feature = "long-messages"), allow(unused_mut))]
-    let mut opened = OpenedSocket::open(&socket_config, transport, &warnings, handle.downgrade()).await?;
+    let mut opened = OpenedSocket::open(&socket_config, transport, &warnings, handle.downgrade(), &mut tasks).await?;
     // Nothing has been read from the socket yet.
     let exposure = match memory_network {
         _ if is_confined => Exposure::Confined,
@@ -139,9 +146,15 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         memory_network.clone(),
         handle.downgrade(),
         &mut tasks,
-    )?;
-    let OpenedSocket { socket, addresses: own_addresses, time, .. } = opened;
+    );
+    let watch = Watch::new(opened.tcp_use, &mut random)?;
+    let OpenedSocket {
+        socket, addresses: own_addresses, time, tcp_closed, ..
+    } = opened;
     let local = own_addresses.advertised;
+    if let Some(network) = &memory_network {
+        network.register(local, handle.downgrade());
+    }
     let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
 
     let setup = Setup {
@@ -194,13 +207,15 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         state,
         #[cfg(feature = "long-messages")]
         long: long_messages,
+        watch,
         tasks,
     };
 
     let mut driver = Driver::new(node, network, parts);
     driver.has_program_keys = has_program_keys;
     driver.change_state(initial_state)?;
-    launch_driver(driver, timer, (handle, calls), file, folder_lock, random()?)
+    let held = Held { folder_lock, tcp_closed };
+    launch_driver(driver, timer, (handle, calls), file, held, random()?)
 }
 
 /// Returns true if neither the settings nor the snapshot say anything about the agent's network.
@@ -256,7 +271,7 @@ fn launch_driver(
     timer: Timer,
     (handle, calls): (Handle, mpsc::Receiver<DriverCall>),
     file: Option<SnapshotFile>,
-    folder_lock: Option<DataFolderLock>,
+    held: Held,
     process_id: u64,
 ) -> Result<(Agent, Events), Error> {
     let local = driver.node.local();
@@ -271,7 +286,7 @@ fn launch_driver(
     let after_event = None;
     let inbox = driver.requests.inbox.clone();
     let events = Events::new(reader.clone(), after_event, inbox.clone(), handle.clone());
-    let ended = spawn_driver(driver, timer, calls, file, folder_lock);
+    let ended = spawn_driver(driver, timer, calls, file, held);
     let shard_sets = ShardSets::new(process_id);
     Ok((Agent::new(handle, reader, inbox, shard_sets, local, ended), events))
 }
@@ -307,7 +322,7 @@ fn spawn_driver(
     timer: Timer,
     calls: mpsc::Receiver<DriverCall>,
     file: Option<SnapshotFile>,
-    folder_lock: Option<DataFolderLock>,
+    held: Held,
 ) -> watch::Receiver<()> {
     let (running, ended) = watch::channel(());
     let socket_closed = driver.network.socket.closed();
@@ -316,7 +331,10 @@ fn spawn_driver(
         if let Some(file) = file {
             let _ = timeout(FINAL_SAVE_TIMEOUT, file.save(snapshot)).await;
         }
-        drop(folder_lock);
+        drop(held.folder_lock);
+        if let Some(tcp_closed) = held.tcp_closed {
+            let _ = tcp_closed.await;
+        }
         socket_closed.await;
         drop(running);
     });

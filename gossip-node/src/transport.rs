@@ -13,7 +13,8 @@ use crate::MemoryNetwork;
 /// with the [`address`](Self::address) of its sender.
 ///
 /// The agent calls these methods from its task, so none may block. An agent with a transport uses tokio's clock. Long
-/// messages still use TCP, unless the transport has a [`memory_network`](Self::memory_network).
+/// messages still use TCP, unless the transport has a [`memory_network`](Self::memory_network). The agent keeps no idle
+/// connections, so the others need seconds to notice if its process is killed.
 ///
 /// ```
 /// use std::io;

@@ -344,6 +344,14 @@ impl Netem {
         self.schedule.is_asleep()
     }
 
+    /// Returns true if the node is asleep or paused now, or if a partition blocks a direction of its link to `peer`.
+    pub fn cuts_off(&mut self, now: Duration, peer: Endpoint) -> bool {
+        self.is_paused(now)
+            || self.schedule.is_asleep()
+            || self.schedule.blocks(Direction::In, peer)
+            || self.schedule.blocks(Direction::Out, peer)
+    }
+
     /// Returns true if the node is paused now.
     pub fn is_paused(&mut self, now: Duration) -> bool {
         self.schedule.expire(now);

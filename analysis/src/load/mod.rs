@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use gossip_plan::{Action, Crash, OutageKind, RunKey, Setting};
+use gossip_plan::{Action, Crash, CrashKind, OutageKind, RunKey, Setting};
 use gossip_records::manifest::Manifest;
 use gossip_records::read::ReadError;
 use gossip_records::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
@@ -347,6 +347,10 @@ impl Order {
             }
             OutageKind::Leave => Some(Action::Leave),
             OutageKind::Crash => Some(Action::Crash(Crash::default())),
+            OutageKind::Kill => Some(Action::Crash(Crash {
+                kind: CrashKind::KilledProcess,
+                ..Crash::default()
+            })),
             OutageKind::Pause | OutageKind::Churn => None,
         }
     }

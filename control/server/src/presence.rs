@@ -7,10 +7,11 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use gossip_node::{Agent, Builder, Config, State};
+use gossip_node::gossip_core::MemberState;
+use gossip_node::{Agent, Builder, Config, Driver, State};
 use hearsay_service::folder;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::address::{AdvertisedAddress, reachable_address};
@@ -19,6 +20,10 @@ use crate::secret;
 
 /// The interval at which the list of members is polled.
 const MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time for which a host still counts as alive after its agent was killed. Gossip knows of that at once, but the
+/// host's commands keep running, and systemd starts the agent again. Probes take as long to find a silent host.
+const KILLED_AGENT_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the path of the keyring of the server's own gossip network. Creates the file with a random key if it is
 /// missing.
@@ -78,13 +83,23 @@ pub(crate) async fn join(
 
 /// Reports regularly to the driver which hosts are alive. Returns when the gossip agent or the driver has stopped.
 pub(crate) async fn watch_members(agent: Agent, driver: mpsc::Sender<DriverMessage>, shared: Arc<SharedState>) {
-    while let Ok(members) = agent.members().await {
+    let read_states = |driver: &mut Driver| {
+        let members = driver.node().members();
+        BTreeMap::from_iter(members.map(|member| (member.addr, member.state)))
+    };
+
+    let mut graces = Graces::default();
+    while let Ok(members) = agent.members().await
+        && let Ok(states) = agent.with(read_states).await
+    {
+        graces.update(Instant::now(), &states);
         let mut alive = BTreeMap::new();
         // An agent that left gracefully is not reported as dead, because its commands keep running.
         for member in members.into_iter().filter(|member| member.state != State::Left) {
             // A host that has changed its address is also listed as dead at the old address, so one live entry is
             // enough.
-            *alive.entry(member.name).or_insert(false) |= member.state == State::Alive;
+            let is_alive = member.state == State::Alive || graces.0.contains_key(&member.address);
+            *alive.entry(member.name).or_insert(false) |= is_alive;
         }
 
         shared
@@ -97,5 +112,49 @@ pub(crate) async fn watch_members(agent: Agent, driver: mpsc::Sender<DriverMessa
         }
 
         sleep(MEMBER_POLL_INTERVAL).await;
+    }
+}
+
+/// The time until which each member counts as alive, even if it is declared dead.
+#[derive(Debug, Default)]
+struct Graces(BTreeMap<SocketAddr, Instant>);
+
+impl Graces {
+    fn update(&mut self, now: Instant, states: &BTreeMap<SocketAddr, MemberState>) {
+        // A suspect has its grace in the suspicion.
+        self.0
+            .retain(|address, until| now < *until && states.get(address) == Some(&MemberState::Dead));
+
+        let alive = states.iter().filter(|(_, state)| **state == MemberState::Alive);
+        self.0
+            .extend(alive.map(|(&address, _)| (address, now + KILLED_AGENT_GRACE)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use MemberState::{Alive, Dead, Suspect};
+
+    use super::*;
+
+    #[test]
+    fn only_a_death_without_a_suspicion_gets_a_grace() {
+        let seconds_in_grace = |states: [MemberState; 8]| {
+            let start = Instant::now();
+            let mut graces = Graces::default();
+            let in_grace = (0..).zip(states).filter(|&(second, state)| {
+                let states = BTreeMap::from([(SocketAddr::from(([10, 0, 0, 1], 7400)), state)]);
+                graces.update(start + Duration::from_secs(second), &states);
+                state == Dead && !graces.0.is_empty()
+            });
+            in_grace.count()
+        };
+
+        assert_eq!(seconds_in_grace([Alive, Dead, Dead, Dead, Dead, Dead, Dead, Dead]), 4);
+        assert_eq!(
+            seconds_in_grace([Alive, Suspect, Dead, Dead, Dead, Dead, Dead, Dead]),
+            0
+        );
+        assert_eq!(seconds_in_grace([Dead; 8]), 0);
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod awareness;
 pub(crate) mod indirect;
+pub(crate) mod inquiry;
 pub(crate) mod probe;
 pub(crate) mod round_trips;
 pub(crate) mod stall;
@@ -16,6 +17,7 @@ use crate::config::Config;
 use crate::members::Slot;
 use awareness::Awareness;
 use indirect::IndirectProbe;
+use inquiry::Inquiry;
 use probe::{Probe, ProbeTimeouts, SEQ_MODULUS};
 use round_trips::RoundTrips;
 use stall::StallTracker;
@@ -29,6 +31,8 @@ pub(crate) struct FailureDetector<A> {
     /// The probes that this node runs as a helper for other members.
     pub(crate) indirect_probes: Vec<IndirectProbe<A>>,
     pub(crate) suspicions: BTreeMap<Slot, Suspicion<A>>,
+    /// The inquiries about live members whose connections have ended.
+    pub(crate) inquiries: BTreeMap<Slot, Inquiry>,
     /// Members that this node could not reach directly, each with the helper that did reach it. `None` means that some
     /// helpers answered, but none of them had reached the member.
     pub(crate) detours: BTreeMap<Slot, Option<Slot>>,
@@ -44,6 +48,8 @@ pub(crate) struct FailureDetector<A> {
     next_seq: u32,
     /// The counter behind `next_indirect_seq`.
     indirect_seq_counter: u32,
+    /// The counter behind `next_inquiry_seq`.
+    inquiry_seq_counter: u32,
 }
 
 impl<A: Copy + Eq> FailureDetector<A> {
@@ -53,6 +59,7 @@ impl<A: Copy + Eq> FailureDetector<A> {
             probe: None,
             indirect_probes: Vec::new(),
             suspicions: BTreeMap::new(),
+            inquiries: BTreeMap::new(),
             detours: BTreeMap::new(),
             accused: None,
             awareness: Awareness::default(),
@@ -60,6 +67,7 @@ impl<A: Copy + Eq> FailureDetector<A> {
             stall: StallTracker::new(now),
             next_seq: first_seq % SEQ_MODULUS,
             indirect_seq_counter: 0,
+            inquiry_seq_counter: 0,
         }
     }
 
@@ -95,6 +103,12 @@ impl<A: Copy + Eq> FailureDetector<A> {
     pub(crate) fn next_indirect_seq(&mut self) -> u32 {
         self.indirect_seq_counter = (self.indirect_seq_counter + 1) % SEQ_MODULUS;
         SEQ_MODULUS + self.indirect_seq_counter
+    }
+
+    /// Returns the sequence number for the pings of an inquiry. These numbers follow those of the pings to a successor.
+    pub(crate) fn next_inquiry_seq(&mut self) -> u32 {
+        self.inquiry_seq_counter = (self.inquiry_seq_counter + 1) % SEQ_MODULUS;
+        3 * SEQ_MODULUS + self.inquiry_seq_counter
     }
 
     /// Adds a measured round trip, if the configuration asks for measurements.

@@ -44,6 +44,7 @@ impl<A: Address> Node<A> {
             }
             Request::Address { members } => self.next_addressees = Some(members),
             Request::Forget { member } => self.forget_early(&member)?,
+            Request::Evidence { member, life, evidence } => self.on_evidence(now, &member, life, evidence),
             Request::ServeCalls => self.driver_serves_calls = true,
             Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
             Request::PostService { to, payload } => {

@@ -8,7 +8,8 @@ use crate::api::Event;
 use crate::base::time::Instant;
 use crate::model::address::Address;
 use crate::wire::extension::{
-    Extension, KIND_ASK, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_SERVICE, Owed, Receipt, Relay,
+    Extension, KIND_KILLED, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_SERVICE, Killed, Owed, Receipt,
+    Relay,
 };
 use crate::wire::{Items, Message};
 
@@ -83,10 +84,13 @@ impl<A: Address> Node<A> {
             Message::Extension { kind: KIND_RELAYED, body } if let Some(relay) = Relay::read(body) => {
                 self.on_relayed(now, from, relay);
             }
+            Message::Extension { kind: KIND_KILLED, body } if let Some(notice) = Killed::read(body) => {
+                self.on_notice(now, from, notice);
+            }
             Message::Ack { seq } => self.on_poll_ack(from, seq),
             _ => {}
         }
 
-        matches!(*message, Message::Extension { kind, .. } if kind <= KIND_ASK)
+        matches!(*message, Message::Extension { kind, .. } if kind <= KIND_KILLED)
     }
 }

@@ -78,7 +78,7 @@ impl<A: Address> Node<A> {
 
     /// Puts this node's successors on the first `rings` rings in front of the drawn members, in place of random ones.
     /// Returns false if the first ring has no successor, or if that successor is `except`.
-    fn draw_successors(&mut self, rings: usize, except: Option<Slot>) -> bool {
+    pub(super) fn draw_successors(&mut self, rings: usize, except: Option<Slot>) -> bool {
         let mut placed = 0;
         for ring in 0..rings {
             let successor = self.members.successor_on(ring).filter(|&slot| Some(slot) != except);

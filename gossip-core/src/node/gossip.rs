@@ -36,6 +36,8 @@ pub(super) struct GossipRound<A> {
     parts_done: u32,
     /// The number of datagrams that have forwarded events since the round began.
     pub(super) forwards: u16,
+    /// The number of datagrams with notices of killed members since the round began.
+    pub(super) notices: u16,
     /// The last time, in any round, at which `forwards_max` held a datagram back.
     pub(super) forwards_limited_at: Option<Instant>,
     streak: DigestStreak<A>,
@@ -57,6 +59,7 @@ impl<A> GossipRound<A> {
         Self {
             parts_done: 0,
             forwards: 0,
+            notices: 0,
             forwards_limited_at: None,
             streak: DigestStreak { digest: 0, len: 0, last_member: None },
         }
@@ -84,6 +87,7 @@ impl<A: Address> Node<A> {
         if self.round.parts_done >= parts {
             self.round.parts_done = 0;
             self.round.forwards = 0;
+            self.round.notices = 0;
             self.anti_entropy.on_gossip_round();
 
             if let NodePhase::Leaving(rounds_left) = self.phase {

@@ -88,6 +88,14 @@ impl<A: Address> Node<A> {
             );
         }
 
+        for &slot in self.detector.inquiries.keys() {
+            let is_live = self.members.row(slot).state.is_live();
+            assert!(
+                is_live && self.timers.get(Timer::Inquiry(slot)).is_some(),
+                "inquiry of slot {slot}"
+            );
+        }
+
         for probe in &self.detector.indirect_probes {
             assert!(self.timers.get(Timer::IndirectProbe(probe.seq)).is_some(), "{probe:?}");
         }

@@ -181,6 +181,7 @@ impl<A: Address> Node<A> {
 
             // The member is no longer probed through a helper, asked for confirmations, or reached through a relay.
             self.detector.detours.remove(&slot);
+            self.end_inquiry(slot);
             self.polls.peers.remove(&slot);
             self.routes.remove(&slot);
             if self.detector.probe.as_ref().is_some_and(|probe| probe.target == slot) {

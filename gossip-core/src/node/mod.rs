@@ -24,6 +24,7 @@ mod hello;
 mod indirect;
 #[cfg(any(test, fuzzing, feature = "check"))]
 mod invariants;
+mod killed;
 mod membership;
 mod methods;
 mod outbox;
@@ -286,6 +287,7 @@ impl<A: Address> Node<A> {
                 Timer::Suspicion(slot) => self.on_suspicion_timeout(now, slot),
                 Timer::IndirectProbe(seq) => self.on_indirect_probe_timeout(now, seq),
                 Timer::Tombstone(slot) => self.forget_member(slot),
+                Timer::Inquiry(slot) => self.continue_inquiry(now, slot),
                 Timer::Successor => self.on_successor_timeout(now),
                 Timer::DirectQuery(sequence) => self.on_direct_query_timeout(now, sequence),
             }

@@ -119,7 +119,7 @@ impl<A: Address> Node<A> {
     /// member. If that helper is no longer live, or if the last probe failed although helpers answered with a `Nack`,
     /// as many helpers as possible are asked. Without a known helper, the node includes one that has reached another
     /// unreachable member, because it is likely to reach this target too.
-    fn draw_helpers(&mut self, target: Slot) {
+    pub(super) fn draw_helpers(&mut self, target: Slot) {
         let detour = self
             .detector
             .detours
@@ -187,7 +187,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Starts a suspicion of a member that failed this node's probe, or confirms the running suspicion.
-    fn suspect_member(&mut self, now: Instant, slot: Slot) {
+    pub(super) fn suspect_member(&mut self, now: Instant, slot: Slot) {
         let claim = self.members.row(slot).claim();
         // A member at the highest incarnation cannot refute, so it is probed again out of turn.
         if claim.incarnation == INCARNATION_MAX {
@@ -416,6 +416,7 @@ impl<A: Address> Node<A> {
             probe.expects(seq) && (probe.addr == from || members.find(&from).is_some_and(|slot| probe.has_helper(slot)))
         });
         let Some(probe) = answered_probe else {
+            self.on_inquiry_ack(seq);
             self.pass_on_ack(from, seq);
             return;
         };

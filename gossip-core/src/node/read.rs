@@ -142,7 +142,7 @@ impl<A: Address> Node<A> {
         self.members.digests().total() ^ self.rumors.digests().total()
     }
 
-    fn member_at(&self, slot: Slot) -> Member<'_, A> {
+    pub(super) fn member_at(&self, slot: Slot) -> Member<'_, A> {
         let row = self.members.row(slot);
         let Metadata { version, bytes } = self.members.metadata(slot);
         Member {

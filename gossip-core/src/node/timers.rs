@@ -27,6 +27,8 @@ pub(crate) enum Timer {
     Successor,
     /// The direct query with this number is repeated.
     DirectQuery(u64),
+    /// The inquiry about a member takes its next step.
+    Inquiry(Slot),
 }
 
 /// The timers of probes and gossip rounds, in the order in which they are served.

@@ -616,7 +616,10 @@ impl<A> OutgoingMessage<A> {
         matches!(
             self.content,
             MessageContent::Plain(Ping { .. } | Ack { .. } | PingReq { .. } | Nack { .. })
-                | MessageContent::Bare { message: Ack { .. } | Prove { .. }, .. }
+                | MessageContent::Bare {
+                    message: Ping { .. } | Ack { .. } | Prove { .. },
+                    ..
+                }
         )
     }
 }

@@ -18,6 +18,7 @@
 //!    132 Relay      flags u8 (1 = respond on this way), the receiver's address, a datagram from its kind on
 //!    133 Relayed    the same with the sender's address
 //!    134 Ask        nothing: the item is a query of the sender, which the receiver does not pass on
+//!    135 Killed     the address of a member whose process has ended, its incarnation v
 //! ```
 //! An extension that cannot be read is skipped, like an unknown one.
 
@@ -26,6 +27,7 @@ use core::ops::Range;
 
 use super::{Reader, VARINT32_MAX, Writer};
 use crate::model::address::Address;
+use crate::model::member::INCARNATION_MAX;
 
 /// First version that has extensions.
 pub(crate) const EXTENSIONS_VERSION_MIN: u8 = 2;
@@ -37,6 +39,7 @@ pub(crate) const KIND_SERVICE: u8 = 131;
 pub(crate) const KIND_RELAY: u8 = 132;
 pub(crate) const KIND_RELAYED: u8 = 133;
 pub(crate) const KIND_ASK: u8 = 134;
+pub(crate) const KIND_KILLED: u8 = 135;
 
 /// The maximum number of holes in a receipt. This many fit into the shortest datagram.
 pub(crate) const HOLES_MAX: usize = 32;
@@ -214,6 +217,38 @@ impl<'a, A: Address> Relay<'a, A> {
     }
 }
 
+/// A notice that a member's process has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Killed<A> {
+    pub(crate) addr: A,
+    pub(crate) incarnation: u32,
+}
+
+impl<A: Address> Killed<A> {
+    pub(crate) fn read(body: &[u8]) -> Option<Self> {
+        let mut reader = Reader::new(body);
+        Some(Self {
+            addr: reader.address()?,
+            incarnation: reader
+                .varint32()
+                .filter(|&incarnation| incarnation <= INCARNATION_MAX)?,
+        })
+    }
+
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        let mut bytes = alloc::vec![0; A::ENCODED_MAX + VARINT32_MAX];
+        let mut writer = Writer::new(&mut bytes);
+        writer
+            .address(&self.addr)
+            .and(writer.varint(self.incarnation.into()))
+            .expect("there is room for any address");
+
+        let len = writer.len();
+        bytes.truncate(len);
+        bytes
+    }
+}
+
 /// Reads an event number, and refuses one above `EVENT_NUMBERS_END`.
 fn read_event_number(reader: &mut Reader<'_>) -> Option<u64> {
     reader.varint().filter(|&number| number <= EVENT_NUMBERS_END)
@@ -272,6 +307,12 @@ mod tests {
             (owed.to_bytes(), Owed::read(&[1, 2, 3])),
             (alloc::vec![1, 2, 3], Some(owed))
         );
+
+        let killed = Killed { addr: 7_u16, incarnation: 256 };
+        assert_eq!(killed.to_bytes(), [0, 7, 0x80, 2]);
+        assert_eq!(Killed::read(&killed.to_bytes()), Some(killed));
+        let forged = Killed { incarnation: INCARNATION_MAX + 1, ..killed };
+        assert_eq!(Killed::<u16>::read(&forged.to_bytes()), None);
 
         let relay = Relay { opens_route: true, peer: 7_u16, body: b"hi" };
         assert_eq!(

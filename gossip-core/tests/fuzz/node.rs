@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::vec;
 use std::vec::Vec;
 
-use gossip_core::raw::{Command, Input, MemberTable, Outcome, Request, Setup};
+use gossip_core::raw::{Command, Evidence, Input, MemberTable, Outcome, Request, Setup};
 use gossip_core::wire::{self, Message, Sender};
 use gossip_core::{
     Bytes, Config, Event, EventId, EventOptions, Fanout, INCARNATION_MAX, Instant, Member, MemberState, Node, Priority,
@@ -160,8 +160,23 @@ impl<A: ScriptAddress> Subject<A> {
                 );
                 self.drain();
             }
-            _ => self.drain(),
+            _ => self.report_evidence(script),
         }
+    }
+
+    /// Gives the node and its twin evidence about any member.
+    fn report_evidence(&mut self, script: &mut Script<'_>) {
+        let member = A::numbered(script.u8());
+        let life = self.node.member(&member).map_or(0, |member| member.life());
+        let refused = Evidence::Refused { after: script.pick(&SPANS) };
+        let evidence = script.pick(&[Evidence::Closed, Evidence::Broken, refused, Evidence::Accepted]);
+
+        let request = Request::Evidence { member, life, evidence };
+        assert_eq!(
+            self.node.request(self.now, request.clone()),
+            self.twin.request(self.now, request)
+        );
+        self.drain();
     }
 
     /// Gives an input to the node and to its twin, checks that they agree, and processes their events.
@@ -232,6 +247,17 @@ impl<A: ScriptAddress> Subject<A> {
             Message::Ping { seq } if at >= 128 => {
                 contents = forge::receipt(seq, script);
                 Message::Extension { kind: wire::KIND_EXTENSION + 1, body: &contents }
+            }
+            // This extension kind is `Killed`, here with any address and incarnation.
+            Message::Ping { .. } if at >= 120 => {
+                let mut body = vec![0; A::ENCODED_MAX + 1];
+                let len = A::numbered(script.u8()).encode(&mut body).expect("room for an address");
+                body[len] = script.u8();
+                contents = body;
+                Message::Extension {
+                    kind: wire::KIND_EXTENSION + 7,
+                    body: &contents[..=len],
+                }
             }
             Message::Ping { seq } => Message::Ack { seq },
             Message::Prove { seq, .. } => Message::Ack { seq },

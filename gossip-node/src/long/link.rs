@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::MemoryNetwork;
-use crate::socket::{OpenedSocket, listen_tcp};
+use crate::socket::OpenedSocket;
 
 /// The timeout for establishing a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,7 +95,7 @@ impl Link {
 }
 
 pub(crate) enum LinkListener {
-    Tcp(TcpListener),
+    Tcp(mpsc::Receiver<TcpStream>),
     Memory(mpsc::Receiver<DuplexStream>),
     /// The connections that the listener for gossip over TLS passes on.
     #[cfg(feature = "tls")]
@@ -103,22 +103,26 @@ pub(crate) enum LinkListener {
 }
 
 impl LinkListener {
-    pub(super) fn bind(opened: &mut OpenedSocket, memory: Option<&MemoryNetwork>) -> io::Result<Self> {
+    pub(super) fn new(opened: &mut OpenedSocket, memory: Option<&MemoryNetwork>) -> Self {
         #[cfg(feature = "tls")]
         if let Some(streams) = opened.tls_long_messages.take() {
-            return Ok(Self::Tls(streams));
+            return Self::Tls(streams);
         }
 
-        let address = opened.addresses.bound;
         match memory {
-            Some(network) => Ok(Self::Memory(network.listen(address))),
-            None => listen_tcp(address).map(Self::Tcp),
+            Some(network) => Self::Memory(network.listen(opened.addresses.bound)),
+            None => Self::Tcp(
+                opened
+                    .tcp_long_messages
+                    .take()
+                    .expect("the agent has not started without its port"),
+            ),
         }
     }
 
     pub(super) async fn accept(&mut self) -> io::Result<Link> {
         match self {
-            Self::Tcp(listener) => Link::from_tcp(listener.accept().await?.0),
+            Self::Tcp(streams) => Link::from_tcp(streams.recv().await.ok_or(io::ErrorKind::NotConnected)?),
             Self::Memory(streams) => Ok(Link(Box::new(streams.recv().await.ok_or(io::ErrorKind::NotConnected)?))),
             #[cfg(feature = "tls")]
             Self::Tls(streams) => Ok(Link(Box::new(streams.recv().await.ok_or(io::ErrorKind::NotConnected)?))),

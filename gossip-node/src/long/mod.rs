@@ -76,26 +76,22 @@ impl LongMessages {
         memory: Option<MemoryNetwork>,
         agent: WeakHandle,
         tasks: &mut JoinSet<()>,
-    ) -> Result<Self, Error> {
+    ) -> Self {
         let inbox = config.long_messages.then(Arc::default);
         if let Some(inbox) = &inbox {
-            let address = opened.addresses.bound;
-            let listener = LinkListener::bind(opened, memory.as_ref()).map_err(|error| {
-                let reason = format!("cannot listen at TCP {address}: {error}. Free that port, or bind to another");
-                Error::config("long_messages", reason)
-            })?;
+            let listener = LinkListener::new(opened, memory.as_ref());
             tasks.spawn(serve::run(listener, agent, Arc::clone(inbox)));
         }
 
         let dialler = LinkDialler::new(opened, memory);
-        Ok(Self {
+        Self {
             dialler,
             inbox,
             received: 0,
             refused: 0,
             offers: JoinSet::new(),
             relayed_bytes: 0,
-        })
+        }
     }
 
     pub(crate) const fn counters(&self) -> [(&'static str, u64); 2] {

@@ -48,10 +48,12 @@ pub(super) enum Refusal {
     Busy = 7,
     /// No program at the receiver took the message in time.
     NotTaken = 8,
+    /// The receiver takes no long messages. Its listener sends this code, even in a build without this module.
+    NotEnabled = 9,
 }
 
 impl Refusal {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Unreadable,
         Self::OtherNetwork,
         Self::OtherKeys,
@@ -60,6 +62,7 @@ impl Refusal {
         Self::NotAMember,
         Self::Busy,
         Self::NotTaken,
+        Self::NotEnabled,
     ];
 
     /// Decodes a verdict: 0 is success, and an unknown code counts as `Unreadable`.
@@ -95,6 +98,7 @@ impl Refusal {
             Self::NotAMember => "it does not count this agent as a live member: try again later",
             Self::Busy => "its memory for long messages is in use: try again later",
             Self::NotTaken => "no program there took it in time: call receive_long, or run `hearsay receive`",
+            Self::NotEnabled => "it takes no long messages: set long_messages on that member",
         }
     }
 }

@@ -5,7 +5,6 @@ mod custom;
 mod open;
 mod overflows;
 pub(crate) mod table;
-#[cfg(any(feature = "long-messages", feature = "tls"))]
 mod tcp;
 mod udp;
 
@@ -18,8 +17,7 @@ use crate::Transport;
 use custom::CustomSocket;
 pub(crate) use open::OpenedSocket;
 pub use overflows::receive_buffer_overflows;
-#[cfg(any(feature = "long-messages", feature = "tls"))]
-pub(crate) use tcp::listen_tcp;
+pub(crate) use tcp::{handshake_to_displace, listen_tcp};
 use udp::Udp;
 
 /// The size of the largest datagram that a transport can carry, in bytes.

@@ -27,7 +27,7 @@ pub(crate) struct TlsEndpoint {
     pub(super) credentials: watch::Sender<Arc<Credentials>>,
     pub(super) counters: TlsCounters,
     warnings: Warnings,
-    agent: WeakHandle,
+    pub(super) agent: WeakHandle,
     /// The agent's runtime. A dropped agent sends its last datagrams from wherever it is dropped.
     runtime: runtime::Handle,
     /// Becomes true when the agent has ended. Each task holds a receiver, so the channel closes with the last task.

@@ -3,7 +3,6 @@
 //! Anybody can begin a handshake, so handshakes have a limit of their own and never take the place of an established
 //! connection. At either limit an old connection gives way, so that stalled callers cannot keep new ones out.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +19,8 @@ use super::stream::{FramedStream, MemberStream};
 use super::trouble::ConnectionFailure;
 use super::wire::{Frame, HelloRefusal, Purpose};
 use super::{CLOSE_TIMEOUT, CLOSING_MAX, HANDSHAKE_TIMEOUT};
+use crate::socket::handshake_to_displace;
+use crate::watch::admit_if_watcher;
 
 /// The maximum number of incoming handshakes in progress.
 const HANDSHAKES_MAX: usize = 128;
@@ -128,21 +129,6 @@ impl IncomingConnections {
     }
 }
 
-/// Returns the index of the oldest handshake of the source that has the most. A flood from one address thus displaces
-/// only itself.
-fn handshake_to_displace(sources: &[IpAddr]) -> usize {
-    let mut counts = BTreeMap::<IpAddr, usize>::new();
-    for &source in sources {
-        *counts.entry(source).or_default() += 1;
-    }
-
-    let most = counts.values().max();
-    sources
-        .iter()
-        .position(|source| counts.get(source) == most)
-        .unwrap_or(0)
-}
-
 /// Does the handshake with a caller, and counts and reports the outcome. Returns the connection if it is for datagrams.
 async fn admit(
     endpoint: Arc<TlsEndpoint>,
@@ -151,7 +137,14 @@ async fn admit(
     long_messages: Option<mpsc::Sender<MemberStream>>,
 ) -> Option<IncomingConnection> {
     let mut refused_tcp = None;
+    let mut is_watcher = false;
     let handshake = async {
+        // A watcher's connection carries no data, and its ticket has come through TLS.
+        let Some(tcp) = admit_if_watcher(tcp, &endpoint.agent).await? else {
+            is_watcher = true;
+            return Ok(None);
+        };
+
         tcp.set_nodelay(true)?;
         let mut credentials = endpoint.credentials.subscribe();
         let acceptor = credentials.borrow_and_update().acceptor.clone();
@@ -167,7 +160,7 @@ async fn admit(
     let outcome = timeout(HANDSHAKE_TIMEOUT, handshake).await;
     match outcome.unwrap_or(Err(ConnectionFailure::TimedOut)) {
         Ok(connection) => {
-            endpoint.counters.connections_accepted.add(1);
+            endpoint.counters.connections_accepted.add(usize::from(!is_watcher));
             connection
         }
         Err(failure) => {
@@ -218,22 +211,5 @@ async fn answer_hello(
             // The sender reports the reason, so this end needs no warning.
             Err(ConnectionFailure::Closed)
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_oldest_handshake_of_the_busiest_source_gives_way() {
-        let displaced = |hosts: &[u8]| {
-            let sources: Vec<IpAddr> = hosts.iter().map(|&host| [10, 0, 0, host].into()).collect();
-            handshake_to_displace(&sources)
-        };
-
-        assert_eq!(displaced(&[3, 2, 1]), 0);
-        assert_eq!(displaced(&[1, 2, 9, 2, 9, 9]), 2);
-        assert_eq!(displaced(&[1, 9, 2, 2, 9]), 1);
     }
 }

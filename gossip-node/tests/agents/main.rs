@@ -7,6 +7,7 @@ mod certificates;
 mod delivery;
 mod ending;
 mod finding;
+mod killed;
 #[path = "../loopback/mod.rs"]
 mod loopback;
 mod news;

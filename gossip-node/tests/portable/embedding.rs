@@ -8,7 +8,7 @@ use gossip_node::gossip_core::{Key, Keyring};
 use gossip_node::{Agent, Config, Error, MemoryNetwork, Preset, Protocol, State};
 use tokio::time::sleep;
 
-use crate::{S, address, alive_count, builder, datagrams_sent, start_cluster};
+use crate::{MS, S, address, alive_count, builder, datagrams_sent, start_cluster};
 
 /// Returns a keyring with these key ids, the primary key first.
 fn keyring(ids: &[u8]) -> Keyring {
@@ -132,4 +132,17 @@ fn run_scenario(seed: u64) -> (Vec<gossip_node::Event>, u64) {
 fn a_seeded_network_repeats_its_run() {
     assert_eq!(run_scenario(1), run_scenario(1));
     assert_ne!(run_scenario(1).1, run_scenario(2).1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_agent_is_dead_at_once_and_a_stopped_one_after_seconds() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2, killed, stopped] = start_cluster(&network, |builder| builder).await;
+
+    stopped.stop().await.unwrap();
+    network.kill(killed).await.unwrap();
+    for (wait, alive) in [(MS(50), 3), (S(20), 2)] {
+        tokio::time::sleep(wait).await;
+        assert_eq!([alive_count(&n1).await, alive_count(&n2).await], [alive; 2]);
+    }
 }

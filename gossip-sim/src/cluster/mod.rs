@@ -52,6 +52,7 @@
 
 mod expect;
 mod faults;
+mod kill;
 mod requests;
 mod run;
 mod silence;

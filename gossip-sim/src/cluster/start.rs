@@ -276,8 +276,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             .expect("a host that is up, and a member");
     }
 
-    /// Kills the process of a host, without a graceful leave. Datagrams that it has not read are lost. Does nothing if
-    /// the host is down.
+    /// Makes a host fall silent, without a graceful leave. Datagrams that it has not read are lost. Does nothing if the
+    /// host is down.
     pub fn crash(&mut self, id: NodeId) {
         if !self.is_up(id) {
             return;

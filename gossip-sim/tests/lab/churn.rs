@@ -1,6 +1,6 @@
-//! Tests churn by sessions in simulated runs.
+//! Tests churn by sessions, and kills, in simulated runs.
 
-use gossip_records::record::RecordBody;
+use gossip_records::record::{MemberState, RecordBody};
 
 use super::*;
 use crate::programs::with_programs;
@@ -42,4 +42,29 @@ fn programs_and_hearsay_follow_a_trace_for_as_long_as_the_events_last() {
     for run in 0..2 {
         assert_eq!(changes(&workdir.log("r/latest"), run), expected);
     }
+}
+
+#[test]
+fn a_kill_is_known_at_once_and_a_crash_after_seconds() {
+    let workdir = Workdir::with_plan(
+        "name = 'p'\ncluster.sizes = [8]\nevents = { count = 1, idle = '0s' }\n\
+         setting = [{ name = 'kill', fault = [{ kill = {}, nodes = { random = 1 } }] },\
+                    { name = 'crash', fault = [{ crash = {}, nodes = { random = 1 } }] }]",
+    );
+    workdir.run("run p.toml --out r", 0);
+    let log = workdir.log("r/latest");
+
+    let known_after_ms = |run| {
+        let records = Vec::from_iter(log.lines.iter().filter(|line| line.run == run).map(|line| &line.record));
+        let end = records
+            .iter()
+            .find(|record| matches!(record.what, RecordBody::NodeKilled { .. }));
+        let deaths = records
+            .iter()
+            .filter(|record| matches!(record.what, RecordBody::MemberChanged { state: MemberState::Dead, .. }));
+        Vec::from_iter(deaths.map(|death| (death.at_ns - end.unwrap().at_ns) / 1_000_000))
+    };
+    let [kill, crash] = [0, 1].map(known_after_ms);
+    assert!(kill.len() == 7 && kill.iter().all(|&ms| ms < 100), "{kill:?}");
+    assert!(crash.len() == 7 && crash.iter().all(|&ms| ms > 3_000), "{crash:?}");
 }

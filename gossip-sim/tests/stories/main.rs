@@ -10,6 +10,7 @@ mod failure;
 mod found;
 mod hostile;
 mod keyring;
+mod killed;
 mod lab;
 mod limit;
 mod membership;

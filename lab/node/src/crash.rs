@@ -30,7 +30,7 @@ pub(crate) struct DatagramOnWire {
     pub(crate) bytes: Bytes,
 }
 
-/// A crash that has left datagrams on the wire.
+/// A crash, with the datagrams that it has left on the wire.
 #[derive(Debug)]
 pub(crate) struct Crash {
     /// The real time of the crash.
@@ -40,12 +40,20 @@ pub(crate) struct Crash {
 }
 
 impl Crash {
-    /// Begins a crash at the real time `at`. If nothing is on the wire, the process exits here.
-    pub(crate) fn begin(at: Instant, on_wire: Vec<DatagramOnWire>) -> Self {
-        if on_wire.is_empty() {
-            exit();
-        }
+    pub(crate) fn new(at: Instant, on_wire: Vec<DatagramOnWire>) -> Self {
         Self { at, on_wire }
+    }
+}
+
+/// Exits if the node has crashed with nothing on the wire.
+pub(crate) fn exit_if_finished(laboratory: &Laboratory) {
+    if laboratory
+        .lock()
+        .crash
+        .as_ref()
+        .is_some_and(|crash| crash.on_wire.is_empty())
+    {
+        exit();
     }
 }
 

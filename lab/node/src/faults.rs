@@ -183,6 +183,11 @@ impl Faults {
         self.netem.is_paused(since_origin(at)).then_some(self.paused_at)
     }
 
+    /// Returns true if a sleep, a pause or a partition separates the node from `peer` at the time `at`.
+    pub(crate) fn cuts_off(&mut self, at: Instant, peer: SocketAddr) -> bool {
+        self.netem.cuts_off(since_origin(at), endpoint_of(peer))
+    }
+
     /// Begins to emulate a network. A repeated order, as after a lost connection, changes nothing.
     pub(crate) fn emulate_network(&mut self, at: Instant, model: NodeNetwork, nodes: &[SocketAddr]) {
         if std::mem::replace(&mut self.knows_network, true) {

@@ -64,7 +64,7 @@ pub(crate) struct Inside {
     pub(crate) leave_ordered: Arc<Notify>,
     /// Set once the node has crashed. From then on no datagram passes.
     pub(crate) crash: Option<Crash>,
-    /// Notified when the node has crashed with datagrams on the wire.
+    /// Notified when the node has crashed.
     pub(crate) crashed: Arc<Notify>,
     /// Set while the plan's application traffic runs, so that requests of other nodes get their responses.
     pub(crate) responder: Option<Responder>,
@@ -156,6 +156,12 @@ impl Hook for Laboratory {
         let flush_due = state.recording.as_ref().and_then(RecordingFile::flush_due);
         let faults_due = state.faults.next_due().map(|due| shift(due, state.protocol_lead_ns));
         [faults_due, flush_due].into_iter().flatten().min()
+    }
+
+    fn cuts_off(&mut self, at: Instant, peer: SocketAddr) -> bool {
+        let mut state = self.lock();
+        let at = state.to_fault_time(at);
+        state.crash.is_some() || state.faults.cuts_off(at, peer)
     }
 
     fn clock(&mut self, now: Instant) -> Instant {
@@ -319,10 +325,10 @@ impl Inside {
         }
     }
 
-    /// Makes the node fall silent now. If it has no datagram on the wire, the process exits here.
+    /// Makes the node fall silent now.
     pub(crate) fn begin_crash(&mut self, now: Instant) {
         if self.crash.is_none() {
-            self.crash = Some(Crash::begin(now, self.faults.crash(self.clock.time_at(now))));
+            self.crash = Some(Crash::new(now, self.faults.crash(self.clock.time_at(now))));
             // The agent may take further steps before it is stopped, but they are no part of the node's life.
             self.recording = None;
             self.crashed.notify_one();

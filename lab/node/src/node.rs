@@ -189,6 +189,13 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
             NextStep::Continue => {}
             NextStep::Leave => return node.leave(&mut messages).await,
             NextStep::FinishCrash => {
+                // The exit must not show to the node's watchers. The agent says goodbye to them in its next turn,
+                // because it is now cut off from all members.
+                for _turn in 0..2 {
+                    node.agent.with(|_| ()).await?;
+                }
+                crash::exit_if_finished(&node.laboratory);
+
                 drop(application);
                 let address = node.agent.address();
                 node.agent.stop().await?;

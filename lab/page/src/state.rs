@@ -223,7 +223,7 @@ impl ExperimentState {
                     Some(OutageKind::Leave | OutageKind::Churn) => {
                         self.set_true_state(&target, TrueState::Left, |truth| truth != TrueState::Dead);
                     }
-                    Some(OutageKind::Crash) | None => {}
+                    Some(OutageKind::Crash | OutageKind::Kill) | None => {}
                 }
 
                 let (description, affected_nodes) = self.faults.entry(fault).or_default();

@@ -55,7 +55,7 @@ pub enum Action {
     CutLinks(Partition),
     /// The node leaves gracefully and exits.
     Leave,
-    /// The node is killed.
+    /// The node ends without a goodbye: its host falls silent, or its process is killed.
     Crash(Crash),
     /// Nodes join, leave and crash at random.
     Churn(Churn),
@@ -94,7 +94,7 @@ pub struct Partition {
     pub direction: Option<Direction>,
 }
 
-/// A crash, with or without a restart.
+/// A crash or a kill, with or without a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -107,6 +107,30 @@ pub struct Crash {
     /// the simulator. The default is false.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub snapshot: bool,
+    /// A plan states the kind by the key of the fault.
+    #[serde(skip)]
+    pub kind: CrashKind,
+}
+
+/// What ends in a [`Crash`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum CrashKind {
+    /// The fault `crash`: nothing comes from the node's host any more.
+    #[default]
+    SilentHost,
+    /// The fault `kill`: the node's host stays up, and closes the connections of the process.
+    KilledProcess,
+}
+
+impl Crash {
+    /// Returns the kind of outage, whose name is also the fault's key in a plan.
+    #[must_use]
+    pub const fn outage_kind(self) -> OutageKind {
+        match self.kind {
+            CrashKind::SilentHost => OutageKind::Crash,
+            CrashKind::KilledProcess => OutageKind::Kill,
+        }
+    }
 }
 
 /// Nodes join, leave and crash, each as an independent Poisson process. The nodes are drawn from those without another
@@ -351,7 +375,7 @@ impl fmt::Display for Action {
 
 impl fmt::Display for Crash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", OutageKind::Crash)?;
+        write!(f, "{}", self.outage_kind())?;
         match self.restart {
             None => Ok(()),
             Some(after) if self.snapshot => write!(f, " and restart from a snapshot {after} later"),

@@ -47,7 +47,7 @@ use netem::spec::Span;
 use serde::{Deserialize, Serialize};
 
 pub use events::{EventOverrides, Events};
-pub use fault::{Action, Churn, Crash, Fault, Judge, Nodes, Partition, Place, Repeat};
+pub use fault::{Action, Churn, Crash, CrashKind, Fault, Judge, Nodes, Partition, Place, Repeat};
 pub use group::{Behaviour, Group, Share, link_models};
 pub use network::Network;
 pub use node_network::NodeNetwork;

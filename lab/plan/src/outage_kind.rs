@@ -14,8 +14,10 @@ pub enum OutageKind {
     Pause,
     /// Nodes say goodbye and exit.
     Leave,
-    /// Nodes are killed.
+    /// The hosts of nodes fall silent.
     Crash,
+    /// The processes of nodes are killed.
+    Kill,
     /// Nodes join, leave and crash at random.
     Churn,
 }
@@ -24,17 +26,25 @@ impl OutageKind {
     /// Returns the kind of the fault that `text` describes, or `None` for a fault of another kind.
     #[must_use]
     pub fn of_fault_text(text: &str) -> Option<Self> {
-        [Self::Sleep, Self::Pause, Self::Leave, Self::Crash, Self::Churn]
-            .into_iter()
-            .find(|kind| text.starts_with(kind.name()))
+        [
+            Self::Sleep,
+            Self::Pause,
+            Self::Leave,
+            Self::Crash,
+            Self::Kill,
+            Self::Churn,
+        ]
+        .into_iter()
+        .find(|kind| text.starts_with(kind.name()))
     }
 
-    fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Sleep => "sleep",
             Self::Pause => "pause",
             Self::Leave => "leave",
             Self::Crash => "crash",
+            Self::Kill => "kill",
             Self::Churn => "churn",
         }
     }

@@ -3,15 +3,16 @@
 //! A node that emulates delays holds datagrams which count as being on the wire, and which a crash must not destroy. So
 //! a node is ordered to crash, and is killed only if it does not take that order. It falls silent at once, and its
 //! process *lingers* until it has sent those datagrams.
+//!
+//! For the fault `kill`, the process gets SIGKILL instead, and loses those datagrams.
 
 use std::time::Duration;
 
-use gossip_plan::Place;
 use gossip_plan::schedule::Strike;
+use gossip_plan::{Crash, CrashKind, Place};
 use gossip_records::clock;
 use gossip_records::control::{Order, Outage};
 use gossip_records::record::RecordBody;
-use netem::spec::Span;
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError};
@@ -34,12 +35,11 @@ pub(super) struct LingeringNode {
 }
 
 impl<B: Backend> Conductor<B> {
-    /// Crashes the victims, and records when each of them died. If `restart` is given, schedules their restart after
-    /// that time.
+    /// Crashes the victims, and records when each of them died. Schedules their restart, if the crash has one.
     pub(super) async fn crash_victims(
         &mut self,
         strike: &Strike,
-        restart: Option<Span>,
+        Crash { restart, kind, .. }: Crash,
     ) -> Result<(), ExperimentError> {
         self.collect_victim_records(strike).await?;
 
@@ -51,7 +51,14 @@ impl<B: Backend> Conductor<B> {
                 self.restarts.schedule(name, Instant::now() + after.get());
             }
 
-            let at_ns = self.silence_node(strike, name).await?;
+            let at_ns = if kind == CrashKind::KilledProcess && self.program_of_node(name).is_none() {
+                // The others may know of the death before the master does, so the time before the signal counts.
+                let signalled_ns = clock::now_ns();
+                self.kill_node(name).await?;
+                signalled_ns
+            } else {
+                self.silence_node(strike, name).await?
+            };
             self.store
                 .tell_at(at_ns, RecordBody::NodeKilled { name: name.clone() })?;
             self.announce_crash(name);

@@ -179,7 +179,7 @@ impl<B: Backend> Conductor<B> {
             | Action::DropNext(_)
             | Action::CutLinks(_) => None,
             Action::Leave => return self.order_leave(&strike).await,
-            Action::Crash(crash) => return self.crash_victims(&strike, crash.restart).await,
+            Action::Crash(crash) => return self.crash_victims(&strike, crash).await,
             Action::Churn(_) => unreachable!("a plan with churn is refused before it starts"),
             Action::Sessions(_) => unreachable!("each end of a session is a crash"),
         };

@@ -155,3 +155,28 @@ fn real_nodes_warm_up_and_have_the_links_of_their_group() {
     assert_eq!(started[..3], [10, 11, 0]);
     assert_eq!(expected_counts, [3; 10]);
 }
+
+#[test]
+fn the_idle_connections_reveal_a_kill_but_no_crash_and_cross_no_partition() {
+    let faults = r#"[[setting]]
+name = "ends"
+fault = [
+    { partition = { duration = "2s" }, nodes = { named = ["n003"] }, peers = { random = 4 } },
+    { crash = {}, nodes = { named = ["n002"] }, at = "1s" },
+    { kill = {}, nodes = { named = ["n003"] }, at = "1500ms" },
+    { kill = {}, nodes = { named = ["n004"] }, at = "2500ms" },
+]"#;
+    let fixture = ExperimentFixture::new("tk", &format!("{PLAN_HEAD}{faults}"));
+    assert_succeeds(&mut fixture.master("local"));
+
+    let mut detected = 0;
+    let mut lost = 0;
+    for line in fixture.read_log().lines {
+        if let RecordBody::Counters { counts } = line.record.what {
+            let count = |name| counts.get(name).copied().unwrap_or(0);
+            detected = detected.max(count("kills_detected") + count("kills_reported"));
+            lost = lost.max(count("watches_lost"));
+        }
+    }
+    assert_eq!((detected, lost), (1, 1), "only the end of n004 shows");
+}

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use gossip_plan::CrashKind;
 use gossip_plan::Start;
 use gossip_plan::schedule::{Arrival, Strike};
 
@@ -87,7 +88,7 @@ impl Conductor<'_> {
     /// Stops the processes of the nodes that have finished leaving, and frees their memory.
     pub(super) fn remove_left_nodes(&mut self) {
         for id in self.nodes.recorder_mut().take_left() {
-            self.nodes.crash(id);
+            self.nodes.crash(id, CrashKind::SilentHost);
             self.nodes.remove(id);
         }
     }

@@ -168,7 +168,7 @@ impl Conductor<'_> {
         self.nodes.record_counters(id);
         let now = self.now();
         self.set_state(id, HostState::Crashed);
-        self.nodes.crash(id);
+        self.nodes.crash(id, crash.kind);
         self.record(RecordBody::NodeKilled { name: node_name(id) });
 
         match crash.restart {

@@ -1,5 +1,6 @@
 //! Gives the conductor of a simulated run one interface to its nodes, which run either Hearsay or a user's program.
 
+use gossip_plan::CrashKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -107,10 +108,11 @@ impl SimulatedNodes {
         }
     }
 
-    pub(super) fn crash(&mut self, id: NodeId) {
-        match self {
-            Self::Hearsay(cluster) => cluster.crash(id),
-            Self::Program(program) => program.nodes.crash(id),
+    pub(super) fn crash(&mut self, id: NodeId, kind: CrashKind) {
+        match (self, kind) {
+            (Self::Hearsay(cluster), CrashKind::SilentHost) => cluster.crash(id),
+            (Self::Hearsay(cluster), CrashKind::KilledProcess) => cluster.kill(id),
+            (Self::Program(program), _) => program.nodes.crash(id),
         }
     }
 

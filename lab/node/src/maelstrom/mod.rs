@@ -184,6 +184,7 @@ async fn run_event_loop(
     loop {
         let work_due = adapter.advance(&mut buffer);
         if adapter.laboratory.lock().crash.is_some() {
+            crash::exit_if_finished(&adapter.laboratory);
             // Dropping the process kills the program.
             drop((adapter.process, adapter.socket));
             return Err(crash::finish(&adapter.laboratory, adapter.address, &adapter.reports).await);

@@ -75,7 +75,7 @@ fn refuse_simulator_features(plan: &Plan, backend: Backend) -> Result<(), Violat
         for (fault_index, fault) in setting.faults.iter().enumerate() {
             let key = match fault.action {
                 Action::Churn(_) => "churn",
-                Action::Crash(Crash { snapshot: true, .. }) => "crash",
+                Action::Crash(crash @ Crash { snapshot: true, .. }) => crash.outage_kind().name(),
                 _ => continue,
             };
 

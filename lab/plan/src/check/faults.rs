@@ -177,8 +177,8 @@ fn check_action(action: Action) -> Result<(), FaultError> {
         Action::Partition(partition) | Action::CutLinks(partition) if partition.duration.get().is_zero() => {
             ("partition", DOES_NOTHING)
         }
-        Action::Crash(Crash { restart: None, snapshot: true }) => (
-            "crash",
+        Action::Crash(crash @ Crash { restart: None, snapshot: true, .. }) => (
+            crash.outage_kind().name(),
             "snapshot = true is for a node that comes back: give restart = \"5s\" as well",
         ),
         Action::Churn(churn) => return check_churn(&churn).map_err(|message| ("churn", message)),

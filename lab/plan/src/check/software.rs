@@ -136,7 +136,9 @@ fn check_faults_of_program(index: usize, setting: &Setting) -> Result<(), Violat
                 "a program has a fixed list of nodes, so none can join or leave: \
                  write churn = { session = \"10m\", downtime = \"1m\" }",
             ),
-            Action::Crash(crash) if crash.snapshot => ("crash", "a program has no snapshot: remove that key"),
+            Action::Crash(crash) if crash.snapshot => {
+                (crash.outage_kind().name(), "a program has no snapshot: remove that key")
+            }
             _ => continue,
         };
         return fail(

@@ -186,7 +186,7 @@ impl SessionEnd {
             fault: self.fault,
             text: format!("{} at the end of a session", OutageKind::Crash),
             at: self.at,
-            action: Action::Crash(Crash { restart: self.downtime, snapshot: false }),
+            action: Action::Crash(Crash { restart: self.downtime, ..Crash::default() }),
             victims: vec![node_name(self.node)],
         }
     }

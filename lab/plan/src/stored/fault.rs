@@ -6,7 +6,7 @@ use netem::{Bandwidth, Burst};
 use serde::{Deserialize, Serialize};
 
 use super::is_default;
-use crate::{Action, Churn, Crash, Fault, Nodes, Partition, Place, Repeat, SessionTrace, Sessions};
+use crate::{Action, Churn, Crash, CrashKind, Fault, Nodes, Partition, Place, Repeat, SessionTrace, Sessions};
 
 /// An entry of a setting's list `fault`. It has one action, or none if its [`StoredOptions`] have a bandwidth or
 /// sessions.
@@ -76,6 +76,9 @@ pub(super) struct StoredOptions {
     /// True if the fault's `delay` is exponential.
     #[serde(skip_serializing_if = "is_default")]
     is_exponential: bool,
+    /// True if the fault's `crash` is a kill.
+    #[serde(skip_serializing_if = "is_default")]
+    is_kill: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     sessions: Option<Sessions>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -128,7 +131,10 @@ pub(super) fn split(fault: &Fault, smallest: u32) -> (StoredFault, FaultPlacemen
             options.direction = direction;
         }
         Action::Leave => stored.leave = Some(StoredLeave {}),
-        Action::Crash(crash) => stored.crash = Some(crash),
+        Action::Crash(crash) => {
+            stored.crash = Some(crash);
+            options.is_kill = crash.kind == CrashKind::KilledProcess;
+        }
         Action::Churn(churn) => stored.churn = Some(churn),
         Action::Sessions(sessions) => options.sessions = Some(sessions),
     }
@@ -145,6 +151,11 @@ pub(super) fn join(stored: StoredFault, placement: FaultPlacement, options: Stor
         }
     };
     let sleep = if options.is_pause { Action::Pause } else { Action::Sleep };
+    let kind = if options.is_kill {
+        CrashKind::KilledProcess
+    } else {
+        CrashKind::SilentHost
+    };
     let partition = |StoredPartition { duration }| {
         let action = if options.peers.is_some() {
             Action::CutLinks
@@ -162,7 +173,7 @@ pub(super) fn join(stored: StoredFault, placement: FaultPlacement, options: Stor
         stored.sleep.map(sleep),
         stored.partition.map(partition),
         stored.leave.map(|_| Action::Leave),
-        stored.crash.map(Action::Crash),
+        stored.crash.map(|crash| Action::Crash(Crash { kind, ..crash })),
         stored.churn.map(Action::Churn),
         options.sessions.map(Action::Sessions),
     ];

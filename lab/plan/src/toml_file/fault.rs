@@ -6,7 +6,8 @@ use serde::Deserialize;
 
 use crate::check::{PathStep, Violation, fail};
 use crate::{
-    Action, Churn, Crash, Fault, Length, Nodes, Partition, Place, Repeat, SessionLengths, SessionTrace, Sessions,
+    Action, Churn, Crash, CrashKind, Fault, Length, Nodes, Partition, Place, Repeat, SessionLengths, SessionTrace,
+    Sessions,
 };
 
 /// Converts the faults of the setting or scenario called `name`, which has this `index` in its `list`.
@@ -26,10 +27,10 @@ pub(super) fn convert_faults(
 }
 
 /// A fault has exactly one action: `loss`, `delay`, `bandwidth`, `drop_next`, `sleep`, `pause`, `partition`, `leave`,
-/// `crash` or `churn`. Its other keys say when and where it applies.
+/// `crash`, `kill` or `churn`. Its other keys say when and where it applies.
 ///
-/// A sleep, a pause, a leave, a crash and a partition without `peers` are outages. The outages of one node must not
-/// overlap, and at least two nodes must have none.
+/// A sleep, a pause, a leave, a crash, a kill and a partition without `peers` are outages. The outages of one node must
+/// not overlap, and at least two nodes must have none.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Fault"))]
 #[serde(deny_unknown_fields, expecting = "a fault")]
@@ -53,8 +54,11 @@ pub(super) struct FaultTable {
     partition: Option<Partition>,
     /// The node leaves gracefully and exits. Write `leave = {}`. A `program` cannot leave.
     leave: Option<LeaveTable>,
-    /// The node ends without a goodbye. With `crash = {}` it does not return in this run.
+    /// The node's host falls silent, as in a power cut. With `crash = {}` it does not return in this run.
     crash: Option<Crash>,
+    /// The node's process ends by SIGKILL, and its host closes its connections. It has the keys and rules of `crash`. For
+    /// a `program`, the two are the same.
+    kill: Option<Crash>,
     /// Nodes come and go.
     churn: Option<ChurnTable>,
     /// The nodes that the fault affects. It skips those that are down when it begins. The default is `"all"`, which an
@@ -95,6 +99,11 @@ impl FaultTable {
             ("partition", self.partition.map(partition)),
             ("leave", self.leave.map(|_| Action::Leave)),
             ("crash", self.crash.map(Action::Crash)),
+            (
+                "kill",
+                self.kill
+                    .map(|kill| Action::Crash(Crash { kind: CrashKind::KilledProcess, ..kill })),
+            ),
             ("churn", churn.map_err(|message| ("churn", message.to_owned()))?),
         ];
 

@@ -53,8 +53,8 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
             (
                 "lose = { probability = 0.1 }",
                 "plan.toml:8: lose = { probability = 0.1 }: unknown key `lose`, expected one of `loss`, `delay`, \
-                 `bandwidth`, `drop_next`, `sleep`, `pause`, `partition`, `leave`, `crash`, `churn`, `nodes`, `at`, \
-                 `peers`, `repeat`, `place`",
+                 `bandwidth`, `drop_next`, `sleep`, `pause`, `partition`, `leave`, `crash`, `kill`, `churn`, `nodes`, \
+                 `at`, `peers`, `repeat`, `place`",
             ),
             (
                 "nodes = { random = 1 }\nsleep = { duration = \"3 parsecs\" }",
@@ -85,7 +85,7 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
             (
                 "at = \"1s\"",
                 "plan.toml:7: setting \"a\": a fault needs one of loss, delay, bandwidth, drop_next, sleep, pause, \
-                 partition, leave, crash, churn",
+                 partition, leave, crash, kill, churn",
             ),
             (
                 "nodes = { random = 1 }\nleave = {}\ncrash = {}",

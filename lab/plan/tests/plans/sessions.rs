@@ -163,3 +163,15 @@ fn a_churn_that_makes_no_sense_is_refused_at_its_line() {
         );
     }
 }
+
+#[test]
+fn a_kill_stays_a_kill_in_the_manifest() {
+    let faults = "{ kill = { restart = '2s' }, nodes = { random = 1 } }, { crash = {}, nodes = { random = 1 } }";
+    let plan = Plan::parse("p", &plan_text(8, "", faults)).expect("a valid plan");
+
+    assert_eq!(
+        plan.describe_faults("s"),
+        ["kill and restart 2s later of 1 node", "crash of 1 node"]
+    );
+    assert_eq!(assert_survives_in_a_manifest(&plan).matches("is_kill").count(), 1);
+}

@@ -40,6 +40,7 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
             "eager",
             "fanout",
             "flood",
+            "kill",
             "large",
             "leave",
             "loss",
@@ -76,10 +77,10 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
             plan.question
         );
 
-        // Four plans may have few events. `overview` is the default plan and must be short. The other three measure
+        // Five plans may have few events. `overview` is the default plan and must be short. The other four measure
         // crashes, and the cost of joining and of idle nodes.
         let enough = plan.events.count >= 20
-            || ["overview", "peers-crash", "peers-idle", "peers-join"].contains(&plan.name.as_str());
+            || ["kill", "overview", "peers-crash", "peers-idle", "peers-join"].contains(&plan.name.as_str());
         assert!(enough, "{}: too few events for a band of 10 to 90 %", path.display());
     }
 }
