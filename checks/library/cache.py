@@ -74,6 +74,7 @@ class Writer(threading.Thread):
         self.address = address
         self.prefix = prefix
         self.acknowledged: list[str] = []
+        self.errors: list[bytes] = []
         self.attempt_count = 0
         self.stop = threading.Event()
 
@@ -81,9 +82,11 @@ class Writer(threading.Thread):
         while not self.stop.wait(0.02):
             key = f"{self.prefix}-{self.attempt_count}"
             self.attempt_count += 1
-            status, _ = call(self.address, "PUT", key, value_of(key))
+            status, body = call(self.address, "PUT", key, value_of(key))
             if status == 200:
                 self.acknowledged.append(key)
+            elif status != 0:
+                self.errors.append(body)
 
 
 def await_rollout() -> None:
@@ -91,7 +94,7 @@ def await_rollout() -> None:
 
 
 def pods(scene: Scene) -> None:
-    """the pods become ready, and three rolling restarts lose no acknowledged key"""
+    """the pods become ready, and three rolling restarts cause no error and lose no acknowledged key"""
     node.start_cluster(scene, os.environ["REGISTRY"])
     node.create_key_secret("cache")
     with node.reporting_pods():
@@ -122,6 +125,8 @@ def pods(scene: Scene) -> None:
         attempt_count = sum(writer.attempt_count for writer in writers)
         print(f"{len(keys)} of {attempt_count} writes were acknowledged")
         expect(len(keys) > max(1000, 0.9 * attempt_count), "most writes succeed")
+        # The other writes got no response, as when the Service chose a pod that had just closed its port.
+        equal([error for writer in writers for error in writer.errors][:10], [], "the errors that the cache reported")
 
         readings = {key: read(address, key) for key in keys}
         lost = [(key, status) for key, (status, body) in readings.items() if (status, body) != (200, value_of(key))]

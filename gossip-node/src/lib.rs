@@ -41,6 +41,8 @@
 // `departed` remembers the names of former members, and `prune` makes all members forget one. `memory` is a simulated
 // network for tests, `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
 //
+// `shards` serves keys with state, and moves them between members.
+//
 // `owners` tells who owns a key, and `seen` waits until the others have this agent's writes. `parts` splits what does
 // not fit into a datagram, and `uploads` uses it for relayed messages. `exposure` refuses an
 // agent that anybody could join, and `data_folder` keeps a second agent out of the first one's folder.

@@ -56,8 +56,8 @@ pub trait ShardService: Send + Sync + 'static {
     /// Usually one of the states has begun anew. If the key was just moving, both continue the same state.
     fn merge(&self, state: &mut Self::State, other: Self::State);
 
-    /// Returns true if the key can be forgotten, which frees its memory. This is asked after each call, and about every
-    /// 10 s. By default, keys never end.
+    /// Returns true if the key can be forgotten, which frees its memory. This is asked before and after each call, and
+    /// about every 10 s. By default, keys never end.
     fn has_ended(&self, _state: &Self::State) -> bool {
         false
     }
@@ -166,6 +166,7 @@ impl<S: ShardService> AnyService for S {
                     none => *none = Some(Box::new(other)),
                 }
             }
+            value.unread.shrink_to_fit();
 
             value
                 .state

@@ -318,6 +318,10 @@ impl<C> Machine<C> {
         self.role
     }
 
+    pub(super) fn status(&self) -> super::wire::Status {
+        self.status_for(self.address)
+    }
+
     pub(super) fn holds(&self, slot: Slot) -> bool {
         self.store.holds(slot)
     }

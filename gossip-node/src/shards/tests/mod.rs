@@ -1,8 +1,9 @@
-//! Tests of shards: the machine alone in `world` and `chaos`, and whole agents in the other modules.
+//! Tests of shards: the machine alone in `chaos` and `limits`, and whole agents in `agents` and `stories`.
 
 mod agents;
 mod chaos;
 mod ledger;
+mod limits;
 mod stories;
 mod wire;
 mod world;

@@ -283,6 +283,33 @@ async fn both_sides_of_a_partition_serve_all_keys_and_merge_them() {
     assert_eq!(at_a.local_key_count() + at_b.local_key_count(), 20);
 }
 
+#[tokio::test(start_paused = true)]
+async fn among_many_hosts_only_the_keys_of_a_crashed_one_start_anew() {
+    let network = MemoryNetwork::seeded(1);
+    let mut hosts = Vec::new();
+    for number in 0..hearsay_testing::size(3, 100) {
+        let agent = start_agent(&network, number).await;
+        hosts.push((agent.serve_shards("texts", Texts::default()).unwrap(), agent));
+    }
+    sleep(MS(8000)).await;
+    call_all(&hosts[0].0, &APPEND, 1).await;
+
+    hosts.sort_by_key(|(shards, _)| shards.local_key_count());
+    let (at_crashed, crashed) = hosts.pop().unwrap();
+    let lost_count = at_crashed.local_key_count();
+    crashed.stop().await.unwrap();
+    sleep(MS(15_000)).await;
+
+    let mut lengths = Vec::new();
+    for key in 0..20 {
+        lengths.push(hosts[0].0.call(&key.to_string(), &READ).timeout(MS(100)).await.unwrap());
+    }
+    assert!(
+        lost_count > 0 && lengths.iter().sum::<usize>() == 20 - lost_count,
+        "{lost_count} {lengths:?}"
+    );
+}
+
 /// At its full size, this prints the time that `docs/performance.md` gives.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_keys_move_over_real_sockets() {
