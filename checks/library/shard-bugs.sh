@@ -38,7 +38,8 @@ plant 'a report leaves out the slots that have just moved on' census.rs \
 plant 'a census overlooks a host that it has not heard of' census.rs \
     '&& knows_same_hosts' '&& (knows_same_hosts || BUG)'
 plant 'a member leaves before its receipts have arrived' departure.rs \
-    'if now < end &&' 'if !BUG && now < end &&'
+    'let end = began_at' \
+    'if BUG { return self.departure = Some(Departure::Over(result)); } let end = began_at'
 
 run_seeds() {
     BUG=$1 HEARSAY_SHARD_SEEDS=$2 RUST_BACKTRACE=0 \

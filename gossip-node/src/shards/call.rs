@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::placement::{SLOT_COUNT, route, slot_of};
 use super::task::{SetLink, is_absence};
@@ -108,13 +108,13 @@ impl<Response> fmt::Debug for ShardCall<Response> {
 
 impl Prepared {
     /// Returns the name of the member that has run the call, and its response.
-    async fn attempt(mut self, limit: Duration) -> Result<(String, Bytes), CallError> {
+    async fn attempt(self, limit: Duration) -> Result<(String, Bytes), CallError> {
         let began_at = Instant::now();
         let time_left = || limit.saturating_sub(began_at.elapsed());
         let mut pause = PAUSE_MIN;
 
         loop {
-            let hosts = self.link.hosts.borrow_and_update().clone();
+            let hosts = self.link.hosts.borrow().clone();
             let mut failure = None;
             for host in route(&hosts, self.slot) {
                 let member = || host.name.clone();
@@ -146,9 +146,10 @@ impl Prepared {
                 let name = self.link.name().to_owned();
                 return Err(CallError::NotRun(failure.unwrap_or(Error::KeyNotServed(name))));
             }
-            if let Ok(Err(_)) = timeout(pause, self.link.hosts.changed()).await {
+            if self.link.hosts.has_changed().is_err() {
                 return Err(CallError::NotRun(Error::Ended));
             }
+            sleep(pause).await;
             pause = PAUSE_MAX.min(2 * pause);
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! A leaving member first gives its slots away. Then it *lets go*: it becomes a caller, and tells all members. That
 //! message has its last receipts, without which a giver would take back a parcel that has long been passed on.
+//! Last, it *lingers* to turn away the calls that were on their way, whose outcome would otherwise stay unknown.
 
 use std::time::Duration;
 
@@ -15,6 +16,11 @@ use crate::shards::wire::Role;
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for telling the members that need no receipt. It spares their callers an error.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A member lingers for this many times as long as the telling took, since that shows the network's delay and loss.
+const LINGER_FACTOR: u32 = 4;
+const LINGER_MIN: Duration = Duration::from_millis(50);
+const LINGER_MAX: Duration = Duration::from_secs(2);
 
 /// How far a member has got with giving its keys away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +44,10 @@ pub(super) enum Departure {
         began_at: Instant,
         until: Instant,
     },
+    Lingering {
+        result: Handover,
+        until: Instant,
+    },
     Over(Handover),
 }
 
@@ -48,7 +58,7 @@ impl Departure {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         match *self {
-            Self::Giving { until, .. } | Self::Telling { until, .. } => Some(until),
+            Self::Giving { until, .. } | Self::Telling { until, .. } | Self::Lingering { until, .. } => Some(until),
             Self::Over(_) => None,
         }
     }
@@ -113,10 +123,14 @@ impl<C> Machine<C> {
                         until: if is_late { end } else { until },
                     }
                 } else {
-                    Departure::Over(result)
+                    let time = (LINGER_FACTOR * now.since(began_at)).clamp(LINGER_MIN, LINGER_MAX);
+                    Departure::Lingering { result, until: now + time }
                 });
             }
-            Some(Departure::Over(_)) | None => {}
+            Some(Departure::Lingering { result, until }) if until <= now => {
+                self.departure = Some(Departure::Over(result));
+            }
+            Some(Departure::Lingering { .. } | Departure::Over(_)) | None => {}
         }
     }
 
