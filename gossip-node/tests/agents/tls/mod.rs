@@ -194,3 +194,11 @@ async fn a_keyring_still_tells_clusters_apart_also_on_a_thread_of_its_own() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn idle_connections_share_the_port_with_tls() {
+    for member in &start_tls_cluster(&Authority::new("ca"), 2, use_lan_timing).await {
+        until_async("a watch", async || member.counter("watches_opened").await == 1).await;
+        assert_eq!(member.counter("tls_connections_refused").await, 0);
+    }
+}
