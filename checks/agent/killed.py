@@ -177,7 +177,8 @@ def resets(scene: Scene) -> None:
         set_firewall(loss, f"tcp flags & (syn | ack) == syn {verdict}")
         # Either end of the connections is destroyed in turn, which sends a reset to the other.
         end = "sport" if second % 2 else "dport"
-        count += len(run("ss", "--kill", "--tcp", "--no-header", "state", "established", f"{end} = {PORT}").splitlines())
+        destroyed = run("ss", "--kill", "--tcp", "--no-header", "state", "established", f"{end} = {PORT}")
+        count += len(destroyed.splitlines())
         time.sleep(max(0, start + second + 1 - time.monotonic()))
 
     print(f"{count} resets in {RESET_SECONDS} s, at a load of {os.getloadavg()[1]:.1f}")

@@ -104,11 +104,8 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         state: initial_state,
     } = inputs;
     let core = config.core_config()?;
-    let metadata = Metadata {
-        name: config.name.clone(),
-        tags: config.tags.clone(),
-    }
-    .write(core.metadata_max)?;
+    let name = config.name.clone();
+    let metadata = Metadata { name, tags: config.tags.clone() }.write(core.metadata_max)?;
     let has_program_keys = keys.is_some();
     let keyring = initial_keyring(&config, keys).await?;
 
@@ -140,17 +137,10 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     exposure.check(config.open, keyring.as_ref())?;
 
     #[cfg(feature = "long-messages")]
-    let long_messages = crate::long::LongMessages::new(
-        &config,
-        &mut opened,
-        memory_network.clone(),
-        handle.downgrade(),
-        &mut tasks,
-    );
+    let long = crate::long::LongMessages::new(&config, &mut opened, memory_network.clone(), &handle, &mut tasks);
     let watch = Watch::new(opened.tcp_use, &mut random)?;
-    let OpenedSocket {
-        socket, addresses: own_addresses, time, tcp_closed, ..
-    } = opened;
+    let own_addresses = opened.addresses;
+    let OpenedSocket { socket, time, tcp_closed, .. } = opened;
     let local = own_addresses.advertised;
     if let Some(network) = &memory_network {
         network.register(local, handle.downgrade());
@@ -206,7 +196,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         first_link,
         state,
         #[cfg(feature = "long-messages")]
-        long: long_messages,
+        long,
         watch,
         tasks,
     };

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::handle::WeakHandle;
+use crate::handle::Handle;
 use crate::socket::OpenedSocket;
 use crate::{Agent, Config, Driver, Error, MemoryNetwork, SendOptions};
 use inbox::Inbox;
@@ -74,13 +74,13 @@ impl LongMessages {
         config: &Config,
         opened: &mut OpenedSocket,
         memory: Option<MemoryNetwork>,
-        agent: WeakHandle,
+        agent: &Handle,
         tasks: &mut JoinSet<()>,
     ) -> Self {
         let inbox = config.long_messages.then(Arc::default);
         if let Some(inbox) = &inbox {
             let listener = LinkListener::new(opened, memory.as_ref());
-            tasks.spawn(serve::run(listener, agent, Arc::clone(inbox)));
+            tasks.spawn(serve::run(listener, agent.downgrade(), Arc::clone(inbox)));
         }
 
         let dialler = LinkDialler::new(opened, memory);

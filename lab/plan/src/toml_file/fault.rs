@@ -56,8 +56,8 @@ pub(super) struct FaultTable {
     leave: Option<LeaveTable>,
     /// The node's host falls silent, as in a power cut. With `crash = {}` it does not return in this run.
     crash: Option<Crash>,
-    /// The node's process ends by SIGKILL, and its host closes its connections. It has the keys and rules of `crash`. For
-    /// a `program`, the two are the same.
+    /// The node's process ends by SIGKILL, and its host closes its connections. It has the keys and rules of `crash`.
+    /// For a `program`, the two are the same.
     kill: Option<Crash>,
     /// Nodes come and go.
     churn: Option<ChurnTable>,
