@@ -113,6 +113,9 @@ mod wall;
 mod warnings;
 mod watch;
 
+// The core computes the checksums. This crate only turns their faster code on.
+use crc32fast as _;
+
 pub use agent::Agent;
 pub use builder::Builder;
 #[doc(hidden)]

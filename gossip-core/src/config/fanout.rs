@@ -90,7 +90,33 @@ fn growing_fanout(members: u32) -> u32 {
 
 /// Returns the fan-out of `Fanout::Logarithmic`.
 fn logarithmic_fanout(members: u32) -> u32 {
-    libm::ceil(libm::log(f64::from(members.max(1))) + 1.0) as u32
+    // ⌈ln N + 1⌉ rises by one after each of these numbers, ⌊eᵏ⌋. A logarithm would take longer than the rest of a round.
+    const STEPS: [u32; 23] = [
+        1,
+        2,
+        7,
+        20,
+        54,
+        148,
+        403,
+        1_096,
+        2_980,
+        8_103,
+        22_026,
+        59_874,
+        162_754,
+        442_413,
+        1_202_604,
+        3_269_017,
+        8_886_110,
+        24_154_952,
+        65_659_969,
+        178_482_300,
+        485_165_195,
+        1_318_815_734,
+        3_584_912_846,
+    ];
+    1 + STEPS.iter().take_while(|&&step| step < members).count() as u32
 }
 
 /// Returns β − 1.

@@ -42,79 +42,108 @@ impl Timer {
     }
 }
 
+/// An optional deadline in one word, so that the earliest of several is found without branches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Deadline(u64);
+
+impl Deadline {
+    const NONE: Self = Self(u64::MAX);
+
+    #[inline]
+    fn at(time: Instant) -> Self {
+        Self(time.as_nanos().min(Self::NONE.0 - 1))
+    }
+
+    #[inline]
+    fn get(self) -> Option<Instant> {
+        (self != Self::NONE).then(|| Instant::from_nanos(self.0))
+    }
+}
+
+impl Default for Deadline {
+    fn default() -> Self {
+        Self::NONE
+    }
+}
+
 /// One deadline for each timer that is set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Timers {
     /// Deadlines of [`PERIODIC_TIMERS`], which change with almost every probe.
-    periodic: [Option<Instant>; PERIODIC_TIMERS.len()],
+    periodic: [Deadline; PERIODIC_TIMERS.len()],
     /// All other timers, ordered by deadline.
     by_deadline: BTreeSet<(Instant, Timer)>,
     /// The same timers as in `by_deadline`, for looking up a deadline by its timer.
     by_timer: BTreeMap<Timer, Instant>,
-    /// The earliest deadline. It is cached because it is read for every input.
-    earliest: Option<Instant>,
+    /// The earliest deadline in `by_deadline`. It is cached because it is read for every input.
+    earliest_other: Deadline,
     /// The earliest deadline in `periodic`, cached for the same reason.
-    earliest_periodic: Option<Instant>,
+    earliest_periodic: Deadline,
 }
 
 impl Timers {
     /// Sets a timer, replacing any deadline that it had.
+    #[inline]
     pub(crate) fn set(&mut self, timer: Timer, deadline: Instant) {
-        if let Some(index) = timer.periodic_index() {
-            self.periodic[index] = Some(deadline);
-        } else {
-            if let Some(old) = self.by_timer.insert(timer, deadline) {
-                self.by_deadline.remove(&(old, timer));
-            }
+        match timer.periodic_index() {
+            Some(index) => self.set_periodic(index, Deadline::at(deadline)),
+            None => self.set_other(timer, Some(deadline)),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn clear(&mut self, timer: Timer) {
+        match timer.periodic_index() {
+            Some(index) => self.set_periodic(index, Deadline::NONE),
+            None => self.set_other(timer, None),
+        }
+    }
+
+    #[inline]
+    fn set_periodic(&mut self, index: usize, deadline: Deadline) {
+        self.periodic[index] = deadline;
+        self.earliest_periodic = self.periodic.into_iter().fold(Deadline::NONE, Deadline::min);
+    }
+
+    fn set_other(&mut self, timer: Timer, deadline: Option<Instant>) {
+        if let Some(old) = self.by_timer.remove(&timer) {
+            self.by_deadline.remove(&(old, timer));
+        }
+        if let Some(deadline) = deadline {
+            self.by_timer.insert(timer, deadline);
             self.by_deadline.insert((deadline, timer));
         }
-        self.update_earliest();
-    }
-
-    pub(crate) fn clear(&mut self, timer: Timer) {
-        let was_set = match timer.periodic_index() {
-            Some(index) => self.periodic[index].take().is_some(),
-            None => self
-                .by_timer
-                .remove(&timer)
-                .is_some_and(|old| self.by_deadline.remove(&(old, timer))),
-        };
-        if was_set {
-            self.update_earliest();
-        }
-    }
-
-    /// Recomputes the cached earliest deadlines.
-    fn update_earliest(&mut self) {
-        self.earliest_periodic = self.periodic.into_iter().flatten().min();
-        self.earliest = self
-            .earliest_periodic
-            .into_iter()
-            .chain(self.by_deadline.first().map(|&(deadline, _)| deadline))
-            .min();
+        self.earliest_other = self
+            .by_deadline
+            .first()
+            .map_or_default(|&(deadline, _)| Deadline::at(deadline));
     }
 
     /// Returns the deadline of a timer that is set.
     pub(crate) fn get(&self, timer: Timer) -> Option<Instant> {
-        timer
-            .periodic_index()
-            .map_or_else(|| self.by_timer.get(&timer).copied(), |index| self.periodic[index])
+        timer.periodic_index().map_or_else(
+            || self.by_timer.get(&timer).copied(),
+            |index| self.periodic[index].get(),
+        )
     }
 
     /// Returns the earliest deadline.
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.earliest
+        self.earliest_periodic.min(self.earliest_other).get()
     }
 
     /// Returns the earliest deadline of a probe or a gossip round.
+    #[inline]
     pub(crate) fn next_periodic_deadline(&self) -> Option<Instant> {
-        self.earliest_periodic
+        self.earliest_periodic.get()
     }
 
     /// Removes the earliest timer that is due, and returns it with its deadline.
+    #[inline]
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<(Timer, Instant)> {
-        let deadline = self.earliest.filter(|first| *first <= now)?;
-        let timer = match self.periodic.iter().position(|&due| due == Some(deadline)) {
+        let deadline = self.next_deadline().filter(|first| *first <= now)?;
+        let timer = match self.periodic.iter().position(|&due| due == Deadline::at(deadline)) {
             Some(index) => PERIODIC_TIMERS[index],
             None => self.by_deadline.first()?.1,
         };
@@ -122,8 +151,9 @@ impl Timers {
         Some((timer, deadline))
     }
 
+    #[inline]
     pub(crate) fn len(&self) -> usize {
-        self.periodic.iter().flatten().count() + self.by_deadline.len()
+        self.periodic.iter().filter(|&&due| due != Deadline::NONE).count() + self.by_deadline.len()
     }
 
     /// Returns the members that are dead or left, with the times at which they are forgotten.

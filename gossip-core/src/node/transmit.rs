@@ -391,12 +391,12 @@ impl<A: Address> Node<A> {
                 return OfferOutcome::Skip;
             }
 
-            let item = if members.is_removed(slot) {
-                Item::Removal { addr, incarnation }
+            let is_written = if members.is_removed(slot) {
+                encoder.push(&Item::Removal { addr, incarnation })
             } else {
-                Item::Update(update_about(members, detector, slot))
+                encoder.push_update(&update_about(members, detector, slot))
             };
-            if !encoder.push(&item) {
+            if !is_written {
                 return OfferOutcome::Skip;
             }
 
@@ -404,9 +404,8 @@ impl<A: Address> Node<A> {
                 suspicion.on_sent();
             }
 
-            let initial_claim = Claim { incarnation: 0, state: MemberState::Alive };
-            let is_new = members.row(slot).claim() == initial_claim && members.metadata(slot).version <= 1;
-            let limit = if is_crowded && is_new {
+            let is_initial = incarnation == 0 && state == MemberState::Alive;
+            let limit = if is_crowded && is_initial && members.metadata(slot).version <= 1 {
                 limit.min(config.retransmit_multiplier)
             } else {
                 limit
@@ -626,6 +625,7 @@ impl<A> OutgoingMessage<A> {
 
 /// Returns the update that this node sends about a member. A removed member is reported only as dead. An update about a
 /// suspect is kept short: its metadata are left for the end of the suspicion, or for anti-entropy.
+#[inline(always)]
 fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &FailureDetector<A>, slot: Slot) -> Update<'a, A> {
     let row = members.row(slot);
     Update {

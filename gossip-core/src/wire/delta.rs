@@ -38,7 +38,7 @@ impl PreviousAddress {
 
     /// Chooses the form in which `address` is written after this address. Returns `None` if `address` cannot be
     /// encoded.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn encode_next<A: Address>(&self, address: &A) -> Option<EncodedAddress> {
         let mut next = Self::NONE;
         if A::ENCODED_MAX > ADDRESS_LEN_MAX {
@@ -46,18 +46,32 @@ impl PreviousAddress {
         }
 
         next.len = address.encode(&mut next.bytes)?;
-        let old = &self.bytes[..self.len];
-        let new = &next.bytes[..next.len];
-        if old.len() != new.len() {
+        if self.len != next.len {
             return Some(EncodedAddress { next, shared_ends: None });
         }
 
-        let front = count_leading_equal(old.iter().zip(new));
-        let back = count_leading_equal(old.iter().zip(new).rev()).min(new.len() - front);
+        let (front, back) = self.count_equal_ends(&next);
+        let back = back.min(next.len - front);
         Some(EncodedAddress {
             next,
             shared_ends: (front + back >= 2).then_some((front, back)),
         })
+    }
+
+    /// Counts the equal bytes at the front and at the back of two addresses of one length.
+    #[inline(always)]
+    fn count_equal_ends(&self, other: &Self) -> (usize, usize) {
+        let len = self.len;
+        // An IPv4 address with its port fits into a word, and is compared without a loop.
+        if let (1..=8, Some(old), Some(new)) = (len, self.bytes.first_chunk(), other.bytes.first_chunk()) {
+            let difference = u64::from_be_bytes(*old) ^ u64::from_be_bytes(*new);
+            let front = difference.leading_zeros() / 8;
+            let back = (difference >> (64 - 8 * len)).trailing_zeros() / 8;
+            return (len.min(front as usize), len.min(back as usize));
+        }
+
+        let pairs = self.bytes[..len].iter().zip(&other.bytes[..len]);
+        (count_leading_equal(pairs.clone()), count_leading_equal(pairs.rev()))
     }
 
     /// Reads an address in plain form, and remembers it as the previous address.
@@ -126,14 +140,19 @@ impl PreviousAddress {
 
 impl EncodedAddress {
     /// Writes the address, and returns it as the `PreviousAddress` for the next address.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn write<A: Address>(&self, writer: &mut Writer<'_>, address: &A) -> Option<PreviousAddress> {
         match self.shared_ends {
             None if A::ENCODED_MAX > ADDRESS_LEN_MAX => writer.address(address)?,
             None => writer.bytes(&self.next.bytes[..self.next.len])?,
             Some((front, back)) => {
-                writer.u8((front << 4 | back) as u8)?;
-                writer.bytes(&self.next.bytes[front..self.next.len - back])?;
+                let shared = (front << 4 | back) as u8;
+                // As in reading, the usual lengths need no call to `memcpy`.
+                match self.next.bytes[front..self.next.len - back] {
+                    [byte] => writer.bytes(&[shared, byte])?,
+                    [high, low] => writer.bytes(&[shared, high, low])?,
+                    ref middle => writer.u8(shared).and_then(|()| writer.bytes(middle))?,
+                }
             }
         }
         Some(self.next)

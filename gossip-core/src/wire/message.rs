@@ -485,9 +485,7 @@ impl<'b> Encoder<'b> {
     pub fn push<A: Address>(&mut self, item: &Item<'_, A>) -> bool {
         let len = self.writer.len();
         let written = match item {
-            Item::Update(update) => {
-                write_update(&mut self.writer, update, &self.previous).map(|previous| self.previous = previous)
-            }
+            Item::Update(update) => return self.push_update(update),
             Item::Rumor(rumor) => rumor.write(&mut self.writer),
             Item::Coordinate(coordinate) => self
                 .writer
@@ -504,6 +502,18 @@ impl<'b> Encoder<'b> {
             self.writer.truncate(len);
         }
         written.is_some()
+    }
+
+    /// Adds an update. Returns false if it does not fit.
+    #[inline(always)]
+    pub(crate) fn push_update<A: Address>(&mut self, update: &Update<'_, A>) -> bool {
+        let len = self.writer.len();
+        let Some(previous) = write_update(&mut self.writer, update, &self.previous) else {
+            self.writer.truncate(len);
+            return false;
+        };
+        self.previous = previous;
+        true
     }
 
     /// Adds an extension. Returns false if it does not fit.

@@ -87,6 +87,7 @@ pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
 
 /// Writes an update, and returns its address as the `PreviousAddress` for the next update. Returns `None` if it does
 /// not fit.
+#[inline(always)]
 pub(super) fn write_update<A: Address>(
     writer: &mut Writer<'_>,
     update: &Update<'_, A>,
