@@ -24,6 +24,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This program's own member of a cluster. [`Agent::builder`] starts one, and clones are handles of the same agent.
 ///
+/// [The crate's first page](crate) lists the methods by what you want to do.
+///
 /// The agent leaves the cluster when all its handles and [`Events`] are dropped. Nothing waits for that at the end of
 /// `main`, so a program should call [`leave`](Self::leave) if it can. A call whose future is dropped may still take
 /// effect.

@@ -12,6 +12,7 @@
 //! [`requests`]: Agent::requests
 //! [`send`]: Agent::send
 //! [`serve`]: Agent::serve
+//! [`serve_shards`]: Agent::serve_shards
 //! [`set_state`]: Agent::set_state
 //! [`state`]: Agent::state
 //! [`wait_until_seen`]: Agent::wait_until_seen
@@ -27,91 +28,98 @@
 //
 // A `Hook` sees all inputs and outputs of the protocol. This lets the project's laboratory measure the same agent
 // that applications run.
-//
-// Around the driver, `handle` is the channel to it, `network` moves datagrams, `paths` hides network address
-// translation, and `news` reacts to the protocol's events. `frame` encodes names, tags and addressees. `calls` has the
-// internal calls between agents, `versions` refuses agents that are too old, and `long` has the long, reliable messages
-// to one member.
-//
-// For applications, `publish` sends events and leaves the cluster, and `stamp` gives events their Lamport times.
-// `requests` has the calls to one member, `queries` the questions to many, and `target` the ways to name a member.
-// `history` is the log of what has happened, and `roster` lists the members as that log has reported them. `state`
-// replicates each member's keys and values, and `sync` waits until the agent knows what the cluster knew.
-//
-// `departed` remembers the names of former members, and `prune` makes all members forget one. `memory` is a simulated
-// network for tests, `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
-//
-// `shards` serves keys with state, and moves them between members.
-//
-// `owners` tells who owns a key, and `seen` waits until the others have this agent's writes. `parts` splits what does
-// not fit into a datagram, and `uploads` uses it for relayed messages. `exposure` refuses an
-// agent that anybody could join, and `data_folder` keeps a second agent out of the first one's folder.
-// `watch` keeps the idle connections that show when a member's process is killed.
-mod address;
-mod agent;
+
+// Rustdoc lists the methods of `Agent` in the order of these modules, so what a newcomer needs comes first.
 mod builder;
-mod calls;
-mod config;
-mod data_folder;
+
+// Members. `roster` lists them as the history has reported them, and `target` has the ways to name one. `departed`
+// remembers the names of former members, and `prune` makes all members forget one.
+mod agent;
 mod departed;
-mod driver;
-mod error;
-mod exposure;
-mod file;
-mod frame;
-mod handle;
-mod history;
-mod hook;
-#[cfg(feature = "http")]
-pub mod http;
-pub mod keyring_file;
-mod keys;
 mod leave;
-#[cfg(feature = "long-messages")]
-mod long;
 mod members;
-mod memory;
-mod messages;
-mod network;
-mod news;
-mod os;
-mod owners;
-mod parts;
-mod paths;
-mod pending;
 mod prune;
-mod publish;
-mod queries;
-mod reload;
-#[doc(hidden)]
-pub mod reply;
-mod requests;
 mod roster;
 mod seeds;
-mod seen;
-#[cfg(feature = "serf")]
-pub mod serf;
-mod serf_settings;
+mod tags;
+mod target;
+
+// Calls to one member, and to the member that has a key.
+mod requests;
 mod shards;
-mod snapshot_file;
-mod socket;
+
+// `publish` sends events, and `stamp` gives them their Lamport times. `history` is the log of what has happened. `state`
+// replicates each member's keys and values, and `sync` waits until the agent knows what the cluster knew.
+mod history;
+mod publish;
 mod stamp;
-mod start;
 mod state;
 mod sync;
-mod tags;
+
+// `owners` tells who owns a key, and `seen` waits until the others have this agent's writes.
+mod messages;
+mod owners;
+mod queries;
+mod seen;
+
+// Reliable messages: `long` over TCP, and `uploads` in `parts` that fit into datagrams.
+#[cfg(feature = "long-messages")]
+mod long;
+mod parts;
+mod uploads;
+
+// Settings and files. `exposure` refuses an agent that anybody could join, and `data_folder` keeps a second agent out of
+// the first one's folder.
+mod address;
+mod config;
+mod data_folder;
+mod exposure;
+mod file;
+pub mod keyring_file;
+mod keys;
+mod reload;
+mod serf_settings;
+mod snapshot_file;
+mod start;
 #[cfg(feature = "serf")]
 mod tags_file;
-mod target;
-mod timer;
+
+// Interfaces for other programs.
+#[cfg(feature = "http")]
+pub mod http;
+#[cfg(feature = "serf")]
+pub mod serf;
+
+// Around the driver, `handle` is the channel to it, and `news` reacts to the protocol's events. `frame` encodes names,
+// tags and addressees. `calls` has the internal calls between agents, and `versions` refuses agents that are too old.
+mod calls;
+mod driver;
+mod error;
+mod frame;
+mod handle;
+mod hook;
+mod news;
+#[doc(hidden)]
+pub mod reply;
+mod versions;
+mod warnings;
+
+// `network` moves datagrams, `paths` hides network address translation, and `memory` is a simulated network for tests.
+// `watch` keeps the idle connections that show when a member's process is killed.
+mod memory;
+mod network;
+mod paths;
+mod socket;
 #[cfg(feature = "tls")]
 pub mod tls;
 mod transport;
-mod uploads;
-mod versions;
-mod wall;
-mod warnings;
 mod watch;
+
+// `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
+mod os;
+mod pending;
+mod timer;
+mod wall;
 
 // The core computes the checksums. This crate only turns their faster code on.
 use crc32fast as _;

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::commands;
-pub use crate::commands::inputs::ReadKeyring;
 
 /// Runs gossip-core in virtual time.
 #[derive(Debug, Parser)]
@@ -41,7 +40,7 @@ enum CliCommand {
 }
 
 /// Runs the command in the arguments of this process.
-pub fn main(read_keyring: ReadKeyring) -> ExitCode {
+pub fn main() -> ExitCode {
     let result = match Cli::parse().command {
         CliCommand::Kernel(task) => commands::kernel::run(task),
         CliCommand::Rounds(arguments) => commands::rounds::run(&arguments),
@@ -49,8 +48,8 @@ pub fn main(read_keyring: ReadKeyring) -> ExitCode {
         CliCommand::Fanouts(arguments) => commands::fanouts::run(&arguments),
         CliCommand::Cost(arguments) => commands::cost::run(&arguments),
         CliCommand::Ladder(arguments) => Ok(commands::ladder::run(&arguments)),
-        CliCommand::Inputs(arguments) => commands::inputs::run(&arguments, read_keyring),
-        CliCommand::Latency(arguments) => commands::latency::run(&arguments, read_keyring),
+        CliCommand::Inputs(arguments) => commands::inputs::run(&arguments),
+        CliCommand::Latency(arguments) => commands::latency::run(&arguments),
         CliCommand::Gate(arguments) => Ok(commands::gate::run(&arguments)),
         CliCommand::Run(arguments) => commands::run::run(&arguments),
         CliCommand::Rerun(arguments) => commands::rerun::run(&arguments),

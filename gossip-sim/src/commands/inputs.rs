@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use gossip_core::Key;
 use gossip_core::recording::Reader;
-use gossip_core::{Key, Keyring};
 use netem::spec::Span;
 
 use crate::inputs::recordings;
@@ -44,8 +44,8 @@ pub(crate) struct InputsArguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &InputsArguments, read_keyring: ReadKeyring) -> anyhow::Result<ExitCode> {
-    let keys = read_keys(arguments.keyring.as_deref(), read_keyring)?;
+pub(crate) fn run(arguments: &InputsArguments) -> anyhow::Result<ExitCode> {
+    let keys = read_keys(arguments.keyring.as_deref())?;
     let paths = recordings(&arguments.path).with_context(|| arguments.path.display().to_string())?;
 
     let mut out = BufWriter::new(io::stdout().lock());
@@ -139,14 +139,8 @@ fn replay_recording(
     Ok(end)
 }
 
-/// The agent's reader of key files, which the program passes in.
-///
-/// If this library named `gossip_node` itself, it would link that crate's copies of the core's generic functions. Those
-/// are optimised for size, and a simulation would take a sixth longer.
-pub type ReadKeyring = fn(&Path) -> anyhow::Result<Keyring>;
-
 /// Reads all keys of a keyring file, if there is one.
-pub(super) fn read_keys(path: Option<&Path>, read_keyring: ReadKeyring) -> anyhow::Result<Vec<Key>> {
-    let keyring = path.map(read_keyring).transpose()?;
+pub(super) fn read_keys(path: Option<&Path>) -> anyhow::Result<Vec<Key>> {
+    let keyring = path.map(gossip_node::keyring_file::read).transpose()?;
     Ok(keyring.map_or_default(|keyring| keyring.keys().to_vec()))
 }

@@ -12,7 +12,7 @@ use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
 use netem::spec::Span;
 
-use super::inputs::{ReadKeyring, read_keys};
+use super::inputs::read_keys;
 use crate::inputs::latency::{Collected, Measured, quantiles};
 use crate::inputs::recordings;
 
@@ -36,10 +36,10 @@ pub(crate) struct LatencyArguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &LatencyArguments, read_keyring: ReadKeyring) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: &LatencyArguments) -> anyhow::Result<ExitCode> {
     refuse_drifting_clocks(&arguments.path)?;
 
-    let keys = read_keys(arguments.keyring.as_deref(), read_keyring)?;
+    let keys = read_keys(arguments.keyring.as_deref())?;
     let mut collected = Collected::default();
     let paths = recordings(&arguments.path).with_context(|| arguments.path.display().to_string())?;
     if let Some(out) = &arguments.out {

@@ -31,7 +31,7 @@ impl Tool {
     pub(crate) fn main(self) -> ExitCode {
         match self {
             Self::Master => master::cli::main(),
-            Self::Simulator => gossip_sim::cli::main(|path| Ok(gossip_node::keyring_file::read(path)?)),
+            Self::Simulator => gossip_sim::cli::main(),
             Self::Analysis => analysis::cli::main(),
             Self::Page => gossip_page::cli::main(),
         }
