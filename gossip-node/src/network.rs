@@ -32,6 +32,23 @@ pub(crate) struct Network {
 }
 
 impl Network {
+    pub(crate) fn new(
+        socket: Socket,
+        paths: Paths,
+        seed_book: SeedBook,
+        warnings: Warnings,
+        agent: WeakHandle,
+    ) -> Self {
+        Self {
+            socket,
+            paths,
+            seed_book,
+            warnings,
+            lookups: JoinSet::new(),
+            agent,
+        }
+    }
+
     /// Sends a datagram of the core. A failure to send to a live member or a seed causes a warning.
     pub(crate) fn send(&mut self, now: Instant, node: &Node<SocketAddr>, to: SocketAddr, datagram: &[u8]) {
         // The route is the source address to send from. The datagram gets an envelope if this agent holds a ticket from

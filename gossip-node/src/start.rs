@@ -96,13 +96,7 @@ pub(crate) async fn start_on_thread(config: Config, inputs: StartInputs) -> Resu
 
 /// Starts an agent on the current runtime. Returns its handle and a reader of its events.
 pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent, Events), Error> {
-    let StartInputs {
-        mut hook,
-        transport,
-        keys,
-        seed_source,
-        state: initial_state,
-    } = inputs;
+    let StartInputs { mut hook, transport, keys, seed_source, .. } = inputs;
     let core = config.core_config()?;
     let name = config.name.clone();
     let metadata = Metadata { name, tags: config.tags.clone() }.write(core.metadata_max)?;
@@ -113,7 +107,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     let wall = memory_network.as_ref().map_or(WallClock::System, MemoryNetwork::wall);
     let mut random = random_source(memory_network.as_ref(), config.seed);
     let state = Replication::new(&config, wall.now_ms(), random()?)?;
-    let initial_state = state.check_initial(&config, initial_state)?;
+    let initial_state = state.check_initial(&config, inputs.state)?;
 
     let (handle, calls) = Handle::new();
     let (warnings, write_warnings) = Warnings::new();
@@ -173,18 +167,12 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
 
     log_start(&socket_config, own_addresses, exposure, &socket, &warnings);
 
-    // From this secret `Paths` derives its tickets. Whether the address is mapped does not matter with TLS, where each
-    // connection states the advertised address.
-    let paths_secret = [random()?, random()?];
+    // Whether the address is mapped does not matter with TLS, where each connection states the advertised address.
     let is_mapped = own_addresses.is_mapped() && !config.uses_tls();
-    let network = Network {
-        socket,
-        paths: Paths::new(paths_secret, is_mapped, node.config().members_max),
-        seed_book: seeds::SeedBook::new(own_addresses, node.seeds(), found_seeds),
-        warnings,
-        lookups: JoinSet::new(),
-        agent: handle.downgrade(),
-    };
+    let ticket_secret = [random()?, random()?];
+    let paths = Paths::new(ticket_secret, is_mapped, node.config().members_max);
+    let seed_book = seeds::SeedBook::new(own_addresses, node.seeds(), found_seeds);
+    let network = Network::new(socket, paths, seed_book, warnings, handle.downgrade());
     let parts = DriverParts {
         hook,
         time,

@@ -44,7 +44,7 @@ impl Agent {
     /// members, announces the leave, and ends the agent for all its handles.
     ///
     /// Before all that, it hands the keys of its [`Shards`](crate::Shards) over. If the others take none for 15 s, it
-    /// leaves with [`Error::ShardsNotHandedOver`].
+    /// leaves with [`Error::ShardsNotHandedOver`]. The last member that serves a set leaves at once, and its keys end.
     ///
     /// Handlers get 5 s to finish the requests that they have taken. All other requests are refused as not run.
     ///

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::envelope::Envelope;
 use super::inbox::{Arrival, Inbox, OpenRequest, Route};
 use super::machine::{Cause, Machine, Outcome, Output, Ticket, Transmit, Verdict};
-use super::{Action, REQUESTS_SERVICE, RESPONSE_MAX, Request};
+use super::{ABSENT_REASON, Action, REQUESTS_SERVICE, RESPONSE_MAX, Request};
 use crate::target::Condition;
 use crate::{Driver, Error, Event, EventKind, Stamp};
 
@@ -300,7 +300,7 @@ impl Driver {
                 self.history.skip_id();
                 self.reporting.lines_since_yield += 1;
             }
-            Route::Nowhere => return Err("it does not offer this service"),
+            Route::Nowhere => return Err(ABSENT_REASON),
         }
         Ok(())
     }

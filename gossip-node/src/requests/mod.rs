@@ -33,6 +33,9 @@ pub const RESPONSE_MAX: usize = 1 << 20;
 /// The names of the library's own requests begin with this. Only a handler for exactly such a name gets them.
 const RESERVED_PREFIX: &str = "hearsay/";
 
+/// Why such a request has not run at a member without that handler. Callers recognise the text, so it must not change.
+pub(crate) const ABSENT_REASON: &str = "it does not offer this service";
+
 /// Refuses the name of one of the library's own requests.
 #[cfg(feature = "http")]
 pub(crate) fn check_unreserved(name: &str) -> Result<(), Error> {

@@ -90,9 +90,9 @@ impl Agent {
     /// Makes this member one of those that own the keys of the set `name`, and returns the means to call them. See
     /// [`Shards`] for an example.
     ///
-    /// The member gets its keys when it has caught up with the cluster, which takes a new cluster about 5 s. Calls wait
-    /// for that. It hands them over in [`leave`](Self::leave), or when all clones of the `Agent` and of its `Shards`
-    /// have been dropped.
+    /// The member gets its keys when it has caught up with the cluster, which takes a new cluster about 5 s. You need
+    /// not wait for that, because calls do. The service runs even if you drop the result. It hands its keys over in
+    /// [`leave`](Self::leave), or when all clones of the `Agent` and of its `Shards` have been dropped.
     ///
     /// # Errors
     /// If the name is empty or longer than 64 bytes, if this agent already serves the set, or if it is leaving.

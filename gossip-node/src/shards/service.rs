@@ -18,7 +18,8 @@ use serde::de::DeserializeOwned;
 /// [`Shards`]: crate::Shards
 pub trait ShardService: Send + Sync + 'static {
     /// The state of one key. It moves between members as JSON, so a time in it should be a
-    /// [`SystemTime`](std::time::SystemTime). During an upgrade, both releases of your program must be able to read it.
+    /// [`SystemTime`](std::time::SystemTime), which is as exact as the members' clocks agree. During an upgrade, both
+    /// releases of your program must be able to read the state.
     type State: Serialize + DeserializeOwned + Send + 'static;
     /// The argument of a call, of up to 1 MiB as JSON.
     type Request: Serialize + DeserializeOwned + Send + 'static;
@@ -53,11 +54,12 @@ pub trait ShardService: Send + Sync + 'static {
     /// Combines two states of one key. That is needed only after a member was wrongly declared dead, as in a
     /// partition, so that the key was served in two places.
     ///
-    /// Usually one of the states has begun anew. If the key was just moving, both continue the same state.
+    /// Usually one of the states has begun anew. If the key was just moving, both continue the same state, and a
+    /// sum counts their common past twice. For an exact count, keep one number for each start of the key.
     fn merge(&self, state: &mut Self::State, other: Self::State);
 
     /// Returns true if the key can be forgotten, which frees its memory. This is asked before and after each call, and
-    /// about every 10 s. By default, keys never end.
+    /// about every 10 s. So `handle` can still get a state that has just ended. By default, keys never end.
     fn has_ended(&self, _state: &Self::State) -> bool {
         false
     }

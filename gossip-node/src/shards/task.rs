@@ -292,5 +292,5 @@ impl Task {
 
 /// Returns true if a request has not run because the agent there has not started the set.
 pub(super) fn is_absence(error: &Error) -> bool {
-    matches!(error, Error::NotDelivered { reason, .. } if reason == "it does not offer this service")
+    matches!(error, Error::NotDelivered { reason, .. } if reason == crate::requests::ABSENT_REASON)
 }
