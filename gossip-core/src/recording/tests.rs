@@ -140,16 +140,6 @@ fn the_stored_recording_of_version_6_has_each_kind_of_evidence() {
     let refused = Evidence::Refused { after: core::time::Duration::from_millis(3) };
     let kinds = [Evidence::Closed, Evidence::Broken, refused, Evidence::Accepted];
     let requests = kinds.map(|evidence| Request::Evidence { member: 2_u16, life: 1, evidence });
-    //GEN
-    if !std::path::Path::new("tests/data/version-6.rec").exists() {
-        let mut r = Recording::new(u64::MAX, &Birth::new(MS(1), &Config::lan(), &Setup::zeroed(1_u16))).unwrap();
-        for q in &requests {
-            r.request(MS(2), q).unwrap();
-        }
-        r.end();
-        std::fs::write("tests/data/version-6.rec", r.take()).unwrap();
-    }
-    //END
 
     let stored = std::fs::read("tests/data/version-6.rec").unwrap();
     let (_, mut reader) = Reader::new::<u16>(&stored).unwrap();

@@ -24,7 +24,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use gossip_node::{Agent, CallError, ShardService, Shards};
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 
 const SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -93,14 +93,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if let Some(file) = std::env::var_os("HEARSAY_KEYRING") {
         builder = builder.keyring(file);
     }
+    let http_port = reserve_tcp_port(address)?;
     let (agent, _) = builder.start().await?;
-
     let cache = agent.serve_shards("cache", Cache)?;
 
     // The open port tells Kubernetes that this member has found the others, so that it may restart the next one.
     agent.wait_until_synced(SYNC_TIMEOUT).await?;
     let routes = Router::new().route("/keys/{key}", get(read).put(write));
-    axum::serve(TcpListener::bind(address).await?, routes.with_state(cache))
+    http_port.set_reuseaddr(true)?;
+    axum::serve(http_port.listen(1024)?, routes.with_state(cache))
         .with_graceful_shutdown(stop_signal)
         .await?;
 
@@ -144,4 +145,18 @@ async fn read(State(cache): State<Shards<Cache>>, Path(key): Path<String>) -> Re
 
 fn unavailable(error: &CallError) -> Failure {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+}
+
+/// Keeps the TCP side of the gossip port for HTTP, which the agent would otherwise take. The port is not open yet.
+fn reserve_tcp_port(address: SocketAddr) -> std::io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
+    // The option lets a restarted member bind at once. Until the socket listens, it would also let the agent bind.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.set_reuseaddr(false)?;
+    Ok(socket)
 }

@@ -23,10 +23,10 @@ pub(crate) struct RequestArguments {
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
     timeout: Duration,
     /// Has no effect, since every request may be long.
-    #[arg(long = "long", hide = true)]
+    #[arg(long = "long")]
     _long: bool,
     /// Has no effect, since every request waits for room.
-    #[arg(long = "wait", hide = true)]
+    #[arg(long = "wait")]
     _wait: bool,
 }
 
