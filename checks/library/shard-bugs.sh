@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The seeds of shards find each of some planted bugs.
 # All bugs are in one build of a copy of the tree, and an environment variable selects one.
-# reads: gossip-node/src/shards
+# reads: tests:gossip-node/src/
 # minutes: 5
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"

@@ -23,7 +23,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use gossip_node::http::{self, Listen};
-use gossip_node::{Agent, Builder, Change, Event, EventKind, Events, Reloaded, serf as rpc};
+use gossip_node::{Agent, Builder, Change, MemberChange, Reloaded, serf as rpc};
 use hearsay_web::Problem;
 use sd_notify::NotifyState;
 use serde_json::{Value, json};
@@ -138,7 +138,12 @@ async fn run_once(
     };
 
     let handlers = Arc::new(EventHandlers::new(socket.clone(), &settings));
-    let (agent, events) = match &settings.program.join_command {
+    // The agent takes the TCP side of its gossip port if that is free, so an API at the same port must come first.
+    // An error is reported later, when the API binds.
+    let api_addresses = [settings.program.http, settings.program.serf_rpc].into_iter().flatten();
+    let reserved_ports: Vec<_> = api_addresses.map(std::net::TcpListener::bind).collect();
+
+    let (agent, _) = match &settings.program.join_command {
         None => Builder::from(settings.config.clone()).start().await,
         Some(line) => {
             let command = JoinCommand::new(line);
@@ -152,6 +157,7 @@ async fn run_once(
         }
     }
     .map_err(to_command_error)?;
+    drop(reserved_ports);
     let running = RunningAgent {
         agent: agent.clone(),
         sources: sources.clone(),
@@ -177,7 +183,7 @@ async fn run_once(
     // Errors are ignored, because without systemd there is nobody to notify.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 
-    let shutdown = running.serve(signals, events).await;
+    let shutdown = running.serve(signals).await;
     if shutdown != Shutdown::Restart {
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
     }
@@ -205,10 +211,7 @@ async fn run_once(
 }
 
 /// Logs an event if it says that a member has joined, failed, left or restarted.
-fn log_membership(event: &Event) {
-    let EventKind::Member { change, address, .. } = &event.what else {
-        return;
-    };
+fn log_membership(MemberChange { change, member, .. }: &MemberChange) {
     let what = match change {
         Change::Alive => "joined",
         Change::Dead => "failed",
@@ -217,7 +220,7 @@ fn log_membership(event: &Event) {
         _ => return,
     };
 
-    info!(name = event.who, %address, "member {what}");
+    info!(name = member.name, address = %member.address, "member {what}");
 }
 
 /// Handles `POST /api/reload`.
@@ -315,15 +318,18 @@ impl RunningAgent {
     }
 
     /// Handles signals, membership events and systemd's watchdog until the agent must end, and returns how it ends.
-    async fn serve(&self, signals: &mut Signals, mut events: Events) -> Shutdown {
+    async fn serve(&self, signals: &mut Signals) -> Shutdown {
+        // A reader of the whole history could answer requests, so their callers would never learn that none has run.
+        let mut members = self.agent.watch_members();
         let mut watchdog = watchdog_interval();
         let mut outdated = std::pin::pin!(self.wait_for_outdated_address());
         let leave_or_stop = |leaves| if leaves { Shutdown::Leave } else { Shutdown::Stop };
 
         loop {
             tokio::select! {
-                event = events.next() => match event {
-                    Some(event) => log_membership(&event),
+                change = members.next() => match change {
+                    Some(change) if change.member.address == self.agent.address() => {}
+                    Some(change) => log_membership(&change),
                     None => return Shutdown::AlreadyLeft,
                 },
                 () = &mut outdated => return Shutdown::Restart,

@@ -116,7 +116,9 @@ fn a_long_message_reaches_a_pipe_or_fails() {
         String::from_utf8_lossy(&refused.stderr).contains("more than 16777216 bytes"),
         "{refused:?}"
     );
-    assert!(run_failing(&n2, &["send", "--long", "n1", "text"]).contains("not delivered: it takes no long messages"));
+    assert!(
+        run_failing(&n2, &["send", "--long", "n1", "text"]).contains("not delivered to n1: it takes no long messages")
+    );
     assert!(run_failing(&n1, &["receive"]).contains("long_messages = true"));
     assert!(run_failing(&n1, &["send", "n2", &"x".repeat(5_000)]).contains("use --long"));
 
