@@ -51,7 +51,7 @@ def code_of(tree: Tree, file: str) -> str:
         return DOCSTRING.sub(r"\1", COMMENT.sub("", tree.text(file)))
     if file.endswith("Cargo.toml"):
         return ""
-    if file.endswith((".sh", ".toml", ".txt")) or tree.content(file).startswith(b"#!"):
+    if file.endswith((".sh", ".toml", ".txt")) or tree.content(file).startswith(b"#!/"):
         return COMMENT.sub("", tree.text(file))
     return ""
 

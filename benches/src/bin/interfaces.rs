@@ -79,7 +79,7 @@ impl Interfaces {
             let text = "x".repeat(len);
             self.print_row(
                 &format!("call, {len} bytes each way"),
-                async |agent| Ok(drop(agent.call::<String>("n1", "echo", &text).await?)),
+                async |agent| Ok(agent.call::<String>("n1", "echo", &text).await.map(drop)?),
                 (
                     "POST /api/requests",
                     &format!(r#"{{"to":"n1","name":"echo","payload":"\"{text}\""}}"#),
@@ -135,7 +135,7 @@ impl Interfaces {
     fn print_row(
         &mut self,
         label: &str,
-        in_rust: impl AsyncFn(&Agent) -> Result<(), Failure>,
+        mut in_rust: impl AsyncFnMut(&Agent) -> Result<(), Failure>,
         (route, body): (&str, &str),
         (words, input): (&str, &str),
     ) -> Result<(), Failure> {

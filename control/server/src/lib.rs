@@ -164,18 +164,9 @@ impl Server {
             keyring
         };
         // This comes first, because the gossip agent takes the TCP side of its port if that is free.
-        let gossip_address = listen;
-        let (agents_listener, listen) = bind(listen).await?;
-        let gossip = presence::join(
-            &data,
-            gossip_address,
-            advertised.as_ref(),
-            join,
-            keyring.clone(),
-            config.open,
-        )
-        .await?;
-        let agents = address::for_join_tokens(listen, advertised.as_ref());
+        let (agents_listener, bound) = bind(listen).await?;
+        let gossip = presence::join(&data, listen, advertised.as_ref(), join, keyring.clone(), config.open).await?;
+        let agents = address::for_join_tokens(bound, advertised.as_ref());
 
         let (driver, inputs) = mpsc::channel(driver::MESSAGE_BATCH_MAX);
         let shared = Arc::new(SharedState::default());
