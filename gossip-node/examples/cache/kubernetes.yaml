@@ -1,4 +1,4 @@
-# The example `cache` as a StatefulSet. Replace IMAGE by an image that has the program and sh in its PATH.
+# The example `cache` as a StatefulSet. Replace IMAGE by an image that has the program in its PATH.
 # Make the cluster's key first: hearsay keygen | kubectl create secret generic cache --from-file keys=/dev/stdin
 apiVersion: v1
 kind: Service
@@ -10,7 +10,7 @@ spec:
   publishNotReadyAddresses: true
   selector: { app: cache }
   ports:
-    - { name: gossip, port: 7600, protocol: UDP }
+    - { name: gossip, port: 7400, protocol: UDP }
 ---
 apiVersion: v1
 kind: Service
@@ -44,13 +44,7 @@ spec:
       containers:
         - name: cache
           image: IMAGE
-          command:
-            - sh
-            - -c
-            # An IPv6 address needs brackets before a port.
-            - |
-              case $POD_IP in *:*) POD_IP="[$POD_IP]" ;; esac
-              exec cache "$POD_NAME" "$POD_IP:7600" cache-0 cache-0.cache-members:7600 cache-1.cache-members:7600
+          command: [cache, $(POD_NAME), $(POD_IP), cache-0, cache-0.cache-members, cache-1.cache-members]
           env:
             - { name: HEARSAY_KEYRING, value: /secrets/keys }
             - name: POD_NAME

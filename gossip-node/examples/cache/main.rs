@@ -2,20 +2,20 @@
 //!
 //! ```sh
 //! cargo build -p gossip-node --example cache
-//! for i in 1 2 3; do target/debug/examples/cache c$i 127.0.0.$i:7600 c1 127.0.0.1:7600 127.0.0.2:7600 & done
+//! for i in 1 2 3; do target/debug/examples/cache c$i 127.0.0.$i c1 127.0.0.1 127.0.0.2 & done
 //! curl --retry 9 --retry-connrefused -X PUT -d hello 127.0.0.1:7600/keys/greeting
 //! kill -INT %1
 //! curl 127.0.0.3:7600/keys/greeting
 //! ```
-//! The arguments are the member's name and address, the name of the member that may found the cluster, and the seeds.
-//! Gossip uses the address for UDP, and clients use it for HTTP. Beyond loopback, the variable `HEARSAY_KEYRING` must
-//! name a file with the cluster's key, which `hearsay keygen` makes.
+//! The arguments are the member's name and IP address, the name of the member that may found the cluster, and the seeds.
+//! Gossip uses port 7400, and clients port 7600. Beyond loopback, the variable `HEARSAY_KEYRING` must name a file with
+//! the cluster's key, which `hearsay keygen` makes.
 //!
 //! Any member takes a client's call, and the library passes it to the member that has the key. Values are text. Each
 //! key exists only once, so a crash loses the keys of one member.
 
 use std::error::Error;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use axum::Router;
@@ -24,8 +24,9 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use gossip_node::{Agent, CallError, ShardService, Shards};
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpSocket;
+use tokio::net::TcpListener;
 
+const HTTP_PORT: u16 = 7600;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Cache;
@@ -80,28 +81,29 @@ impl ShardService for Cache {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [name, address, first_member, seeds @ ..] = &arguments[..] else {
-        return Err("usage: cache NAME IP:PORT FIRST_MEMBER SEED...".into());
+    let [name, ip, first_member, seeds @ ..] = &arguments[..] else {
+        return Err("usage: cache NAME IP FIRST_MEMBER SEED...".into());
     };
-    let address: SocketAddr = address.parse()?;
+    let ip: IpAddr = ip.parse()?;
     let stop_signal = stop_signal()?;
 
-    let mut builder = Agent::builder().name(name).bind(address).first_member(first_member);
+    let mut builder = Agent::builder()
+        .name(name)
+        .bind((ip, gossip_node::PORT).into())
+        .first_member(first_member);
     for seed in seeds {
         builder = builder.join(seed);
     }
     if let Some(file) = std::env::var_os("HEARSAY_KEYRING") {
         builder = builder.keyring(file);
     }
-    let http_port = reserve_tcp_port(address)?;
     let (agent, _) = builder.start().await?;
     let cache = agent.serve_shards("cache", Cache)?;
 
     // The open port tells Kubernetes that this member has found the others, so that it may restart the next one.
     agent.wait_until_synced(SYNC_TIMEOUT).await?;
     let routes = Router::new().route("/keys/{key}", get(read).put(write));
-    http_port.set_reuseaddr(true)?;
-    axum::serve(http_port.listen(1024)?, routes.with_state(cache))
+    axum::serve(TcpListener::bind((ip, HTTP_PORT)).await?, routes.with_state(cache))
         .with_graceful_shutdown(stop_signal)
         .await?;
 
@@ -145,18 +147,4 @@ async fn read(State(cache): State<Shards<Cache>>, Path(key): Path<String>) -> Re
 
 fn unavailable(error: &CallError) -> Failure {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
-}
-
-/// Keeps the TCP side of the gossip port for HTTP, which the agent would otherwise take. The port is not open yet.
-fn reserve_tcp_port(address: SocketAddr) -> std::io::Result<TcpSocket> {
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()
-    } else {
-        TcpSocket::new_v6()
-    }?;
-    // The option lets a restarted member bind at once. Until the socket listens, it would also let the agent bind.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.set_reuseaddr(false)?;
-    Ok(socket)
 }

@@ -192,6 +192,14 @@ impl Driver {
             self.requests.machine.reply(ticket, Verdict::NotRun, reason.into());
         }
 
+        self.network.socket.set_corked(true);
+        let due = self.drain_requests(now);
+        self.network.socket.set_corked(false);
+        due
+    }
+
+    /// Takes the machine's outputs and a batch of its packets. Returns the time at which there is more to do.
+    fn drain_requests(&mut self, now: Instant) -> Option<Instant> {
         let len_max = event_payload_max::<SocketAddr>(self.node.config());
         let mut sent_count = 0;
         loop {

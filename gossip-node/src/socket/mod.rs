@@ -6,6 +6,7 @@ mod open;
 mod overflows;
 pub(crate) mod table;
 mod tcp;
+mod train;
 mod udp;
 
 use std::io;
@@ -132,6 +133,13 @@ impl Socket {
         Some((len, from.canonical()))
     }
 
+    /// While a UDP socket is corked, it collects long datagrams to one receiver, and then sends them in one call.
+    pub(crate) fn set_corked(&mut self, is_corked: bool) {
+        if let SocketBackend::Udp(udp) = &mut self.backend {
+            udp.set_corked(is_corked);
+        }
+    }
+
     /// Sends a datagram. If the send buffer is full or the network is unreachable, the datagram is lost, as it could be
     /// in transit.
     pub(crate) fn send(&mut self, route: SendRoute, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
@@ -150,6 +158,32 @@ impl Socket {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn corked_datagrams_arrive_apart_and_in_order() {
+        let loopback = IpAddr::from([127, 0, 0, 1]);
+        let lens: Vec<usize> = [vec![900; 66], vec![600, 600, 700, 20, 700, 1]].concat();
+
+        // A socket that is bound to all addresses also states its source address.
+        for ip in [loopback, IpAddr::from([0; 4])] {
+            let mut sender = Socket::bind((ip, 0).into(), Some(loopback)).unwrap();
+            let mut receiver = Socket::bind((loopback, 0).into(), None).unwrap();
+            let to = receiver.bound_address().unwrap();
+
+            sender.set_corked(true);
+            for (number, &len) in (0..).zip(&lens) {
+                sender.send(SendRoute::Advertised, to, &vec![number; len]).unwrap();
+            }
+            sender.set_corked(false);
+
+            let mut buffer = [0; 2_000];
+            for (number, &len) in (0..).zip(&lens) {
+                receiver.readable().await.unwrap();
+                let (received_len, _) = receiver.receive(&mut buffer).unwrap();
+                assert_eq!(buffer[..received_len], vec![number; len]);
+            }
+        }
+    }
 
     #[tokio::test]
     async fn datagrams_are_sent_read_and_counted() {

@@ -8,6 +8,7 @@ use socket2::{Domain, MsgHdr, Protocol, SockRef, Socket as NewSocket, Type};
 use tokio::io::Interest;
 
 use super::SendRoute;
+use super::train::{self, Train};
 
 /// The size of the receive buffer to request, in bytes. The kernel's default holds some 270 small datagrams, which is
 /// too few for a burst.
@@ -30,6 +31,9 @@ pub(super) struct Udp {
     /// The control message that sets the source address if the socket is bound to all addresses. Only Linux uses it;
     /// other systems choose the source address themselves.
     source_control: Option<Vec<u8>>,
+    /// The datagrams that wait for `uncork`. It is `None` if the kernel or a network device takes no trains.
+    train: Option<Train>,
+    is_corked: bool,
 }
 
 impl Udp {
@@ -53,6 +57,8 @@ impl Udp {
             address,
             second_socket: None,
             source_control: source.map(|source| packet_info(in_family_of(ip, source))),
+            train: train::is_supported().then(Train::default),
+            is_corked: false,
         })
     }
 
@@ -100,6 +106,57 @@ impl Udp {
     /// Sends a datagram. With `Routed`, the kernel chooses the source address. `NewPort` opens a port for this datagram
     /// only.
     pub(super) fn send(&mut self, route: SendRoute, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
+        if self.is_corked && route == SendRoute::Advertised {
+            let joins_train = |udp: &mut Self| udp.train.as_mut().is_some_and(|train| train.push(to, bytes));
+            if joins_train(self) || (self.send_train() && joins_train(self)) {
+                return Ok(bytes.len());
+            }
+        }
+        self.send_now(route, to, bytes)
+    }
+
+    /// Lets long datagrams wait for others, or sends those that wait.
+    pub(super) fn set_corked(&mut self, is_corked: bool) {
+        self.is_corked = is_corked;
+        self.send_train();
+    }
+
+    /// Sends the datagrams that wait. Returns false if there are none. Any error makes them lost datagrams.
+    fn send_train(&mut self) -> bool {
+        const UDP_SEGMENT: [i32; 2] = [17, 103];
+
+        let Some(to) = self.train.as_ref().and_then(Train::receiver) else {
+            return false;
+        };
+        let mut train = self.train.take().expect("it has a receiver");
+
+        let mut control = self.source_control.clone().unwrap_or_default();
+        control.resize(control.len().next_multiple_of(size_of::<usize>()), 0);
+        control.extend(control_message(UDP_SEGMENT, &(train.segment_len as u16).to_ne_bytes()));
+        let receiver = SocketAddr::new(in_family_of(self.address.ip(), to.ip()), to.port()).into();
+        let buffers = [IoSlice::new(&train.bytes)];
+        let header = MsgHdr::new()
+            .with_addr(&receiver)
+            .with_buffers(&buffers)
+            .with_control(&control);
+
+        // A device without checksum offload, or with a shorter MTU, refuses a train but takes its datagrams.
+        let mut is_refused = false;
+        if SockRef::from(&self.socket)
+            .sendmsg(&header, 0)
+            .is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock)
+        {
+            for datagram in train.bytes.chunks(train.segment_len) {
+                is_refused |= self.send_now(SendRoute::Advertised, to, datagram).is_ok();
+            }
+        }
+
+        train.clear();
+        self.train = (!is_refused).then_some(train);
+        true
+    }
+
+    fn send_now(&mut self, route: SendRoute, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
         let ip = self.address.ip();
         let main = SockRef::from(&self.socket);
         let to = SocketAddr::new(in_family_of(ip, to.ip()), to.port());
@@ -153,7 +210,10 @@ fn packet_info(source: IpAddr) -> Vec<u8> {
         IpAddr::V4(ip) => (IP_PKTINFO, [[0; 4], ip.octets(), [0; 4]].concat()),
         IpAddr::V6(ip) => (IPV6_PKTINFO, [&ip.octets()[..], &[0; 4]].concat()),
     };
+    control_message(kind, &data)
+}
 
+fn control_message(kind: [i32; 2], data: &[u8]) -> Vec<u8> {
     let len = size_of::<usize>() + size_of_val(&kind) + data.len();
-    [&len.to_ne_bytes()[..], kind.map(i32::to_ne_bytes).as_flattened(), &data].concat()
+    [&len.to_ne_bytes()[..], kind.map(i32::to_ne_bytes).as_flattened(), data].concat()
 }

@@ -10,8 +10,12 @@ use hearsay_testing::until;
 
 use crate::example_program;
 
+fn ip(number: usize) -> String {
+    format!("127.0.26.{number}")
+}
+
 fn address(number: usize) -> String {
-    format!("127.0.26.{number}:7600")
+    format!("{}:7600", ip(number))
 }
 
 /// A running member, which is killed when this is dropped.
@@ -20,7 +24,7 @@ struct CacheMember(Child);
 impl CacheMember {
     fn start(number: usize) -> Self {
         let mut command = Command::new(example_program("cache"));
-        command.args([&format!("c{number}"), &address(number), "c1", &address(1), &address(2)]);
+        command.args([&format!("c{number}"), &ip(number), "c1", &ip(1), &ip(2)]);
         Self(command.spawn().unwrap())
     }
 
