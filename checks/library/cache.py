@@ -31,7 +31,7 @@ def cluster(scene: Scene) -> None:
     with machine.unchanged():
         node.start_registry(scene, registry, scene.folder / "images")
         node.push_programs(scene, f"{registry}/sandbox")
-        node.push_programs(scene, variables["IMAGE"], program, "sh")
+        node.push_programs(scene, variables["IMAGE"], program)
         node.run_in_each_family(scene, variables, "/usr/bin/python3", Path(__file__).resolve(), "/bin/true", "inside")
 
 

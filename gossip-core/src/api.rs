@@ -220,6 +220,9 @@ pub enum Request<A> {
         /// What has happened.
         evidence: Evidence,
     },
+    /// Like [`Flush`](Self::Flush), and then leaves when all events and answers are confirmed, or after ten probe
+    /// timeouts.
+    FlushAndLeave,
 }
 
 /// What a driver has seen of its idle connection to a member, for [`Request::Evidence`].

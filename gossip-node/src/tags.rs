@@ -80,6 +80,22 @@ impl Agent {
             .await
     }
 
+    /// Sets one tag of this agent. All other tags stay.
+    ///
+    /// # Errors
+    /// The same as for [`set_tags`](Self::set_tags).
+    pub async fn set_tag(&self, key: impl Into<String>, value: impl Into<String>) -> Result<(), Error> {
+        self.change_tags(vec![(key.into(), Some(value.into()))]).await
+    }
+
+    /// Deletes one tag of this agent, if it has that.
+    ///
+    /// # Errors
+    /// The same as for [`set_tags`](Self::set_tags).
+    pub async fn remove_tag(&self, key: impl Into<String>) -> Result<(), Error> {
+        self.change_tags(vec![(key.into(), None)]).await
+    }
+
     /// Sets some tags of this agent, and deletes the tags whose value is `None`. All other tags stay.
     pub(crate) async fn change_tags(&self, changes: Vec<(String, Option<String>)>) -> Result<(), Error> {
         let change = move |tags: &mut Tags| {

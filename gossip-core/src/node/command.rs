@@ -10,6 +10,9 @@ use crate::model::member::Metadata;
 use crate::wire::extension::KIND_SERVICE;
 
 /// # Further commands, as values
+/// The longest wait for confirmations before a leave, in probe timeouts. That is 5 s with the preset `lan`.
+const HANDOVER_PROBE_TIMEOUTS: u32 = 10;
+
 impl<A: Address> Node<A> {
     /// Processes a request at `now`. Drain the outputs afterwards, as after [`handle`](Self::handle).
     ///
@@ -24,10 +27,12 @@ impl<A: Address> Node<A> {
         // An earlier input may have restricted the node to short datagrams, for a path that loses long ones.
         self.sends_short_datagrams = false;
         match request {
-            Request::Flush => {
-                // Members are polled until they have all events that this node has started so far.
-                self.polls.target = self.log.end();
-                self.poll_members(now);
+            Request::Flush => self.poll_for_all_events(now),
+            Request::FlushAndLeave => {
+                self.round
+                    .leave_by
+                    .get_or_insert(now + self.config.probe_timeout.saturating_mul(HANDOVER_PROBE_TIMEOUTS));
+                self.continue_handover(now);
             }
             Request::Stamp { stamp } => self.next_stamp = stamp,
             Request::CloseQuery { id } if id.origin == self.local() => {
@@ -85,6 +90,24 @@ impl<A: Address> Node<A> {
         Ok(Outcome::Done)
     }
 
+    /// Polls the members until they have all events that this node has started so far.
+    fn poll_for_all_events(&mut self, now: Instant) {
+        self.polls.target = self.log.end();
+        self.poll_members(now);
+    }
+
+    /// Begins a leave that waits for confirmations, once they have come or are overdue.
+    pub(super) fn continue_handover(&mut self, now: Instant) {
+        let Some(deadline) = self.round.leave_by else { return };
+
+        let is_confirmed = self.events_unconfirmed() == 0 && self.answers_unconfirmed().next().is_none();
+        if is_confirmed || self.members.peer_count() == 0 || deadline <= now {
+            self.begin_leave();
+        } else if self.polls.target < self.log.end() {
+            self.poll_for_all_events(now);
+        }
+    }
+
     /// Replaces the seeds and asks them to let this node join. If the node is `leaving` or has left, it comes back
     /// first.
     fn on_join(&mut self, now: Instant, mut seeds: alloc::vec::Vec<A>, leaving: bool) -> Result<(), CommandError> {
@@ -92,6 +115,7 @@ impl<A: Address> Node<A> {
             return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX });
         }
 
+        self.round.leave_by = None;
         if leaving {
             self.cancel_leave(now);
         }

@@ -40,6 +40,8 @@ pub(super) struct GossipRound<A> {
     pub(super) notices: u16,
     /// The last time, in any round, at which `forwards_max` held a datagram back.
     pub(super) forwards_limited_at: Option<Instant>,
+    /// Set while a leave waits for confirmations: the time at which it begins without them.
+    pub(super) leave_by: Option<Instant>,
     streak: DigestStreak<A>,
 }
 
@@ -61,6 +63,7 @@ impl<A> GossipRound<A> {
             forwards: 0,
             notices: 0,
             forwards_limited_at: None,
+            leave_by: None,
             streak: DigestStreak { digest: 0, len: 0, last_member: None },
         }
     }
@@ -99,6 +102,11 @@ impl<A: Address> Node<A> {
             self.sweep_ledgers(now);
             self.sweep_routes(now);
             self.on_repair_round(now);
+
+            self.continue_handover(now);
+            if matches!(self.phase, NodePhase::Leaving(_)) {
+                return;
+            }
         }
 
         if calls > 0 && (self.has_news() || self.config.calls_without_news()) {
@@ -213,6 +221,7 @@ impl<A: Address> Node<A> {
 
     /// Marks this node as having left, abandons its running probe, and sends the first round of announcements.
     pub(super) fn begin_leave(&mut self) {
+        self.round.leave_by = None;
         let me = self.members.me();
         let incarnation = self.members.row(me).incarnation;
         self.members

@@ -49,13 +49,13 @@ impl<A: Address> Node<A> {
 
     /// Leaves the cluster. Keep driving the node until it reports [`Event::Left`](crate::Event::Left).
     ///
-    /// To hand this node's events over, first call [`flush`](Self::flush), and drive the node until
-    /// [`events_unconfirmed`](Self::events_unconfirmed) is 0. Each event has then reached all live members, or expired.
+    /// The node first waits until the live members have confirmed its events and answers, but at most for ten
+    /// [probe timeouts](Config::probe_timeout).
     ///
     /// # Errors
     /// If the node is already leaving.
     pub fn leave(&mut self, now: Instant) -> Result<(), CommandError> {
-        self.run(now, Command::Leave)
+        self.request(now, Request::FlushAndLeave)
     }
 
     /// Starts an event. Each other member either receives it once, as [`Event::UserEvent`](crate::Event::UserEvent), or

@@ -199,3 +199,16 @@ async fn an_agent_outlasts_the_errors_of_its_transport() {
     let error = builder(&network, 3).bind(address(3)).start().await.unwrap_err();
     assert!(matches!(error, Error::Config { key: "bind", .. }), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_tag_changes_without_the_others() {
+    let [n1, n2] = start_cluster(&MemoryNetwork::seeded(1), |builder| builder).await;
+    for (key, value) in [("role", "web"), ("zone", "a"), ("role", "db"), ("old", "yes")] {
+        n1.set_tag(key, value).await.unwrap();
+    }
+    n1.remove_tag("old").await.unwrap();
+    n1.wait_until_seen(S(5)).await.unwrap();
+
+    let expected = [("role".into(), "db".into()), ("zone".into(), "a".into())];
+    assert_eq!(n2.newest_member("n1").unwrap().tags, expected.into());
+}

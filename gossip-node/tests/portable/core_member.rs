@@ -5,6 +5,7 @@
 use std::future::poll_fn;
 use std::net::SocketAddr;
 
+use futures_util::StreamExt as _;
 use gossip_core::raw::Request;
 use gossip_core::{Event, HELLO_QUESTION, Node, frame};
 use gossip_node::{Agent, Error, EventKind, MemoryNetwork, MemoryTransport, Query, ShardService, Transport as _};
@@ -123,6 +124,35 @@ async fn an_agent_does_not_wait_for_what_only_agents_can_do() {
     let (newcomer, _) = newcomer.join(address(2)).start().await.unwrap();
     newcomer.wait_until_synced(S(10)).await.unwrap();
     assert_eq!(newcomer.get_state("n1", "key").await.unwrap().unwrap(), "value");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_core_member_hands_its_events_over_before_it_leaves() {
+    let network = MemoryNetwork::seeded(1);
+    let (agent, events) = builder(&network, 1).start().await.unwrap();
+    let mut socket = network.bind(address(2)).unwrap();
+    let started = Instant::now();
+    let now = || gossip_core::Instant::from(started.elapsed());
+
+    let mut node = Node::builder(address(2)).start(now(), fill_random).unwrap();
+    node.join(now(), [agent.address()]).unwrap();
+    while started.elapsed() < S(2) {
+        exchange_datagrams(&mut node, &mut socket, now).await;
+    }
+
+    network.set_loss(0.2);
+    for _ in 0..200 {
+        node.broadcast(now(), "reading", &[7; 500]).unwrap();
+    }
+    node.leave(now()).unwrap();
+    while node.poll_timeout().is_some() {
+        exchange_datagrams(&mut node, &mut socket, now).await;
+    }
+
+    let received = events
+        .take_until(sleep(S(1)))
+        .filter(|entry| std::future::ready(entry.what.kind() == "event"));
+    assert_eq!(received.count().await, 200);
 }
 
 /// Runs a member that responds to a hello as an older agent does. The capabilities of release 0.1.3 are 0b011, and
