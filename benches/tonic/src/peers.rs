@@ -33,7 +33,8 @@ impl Echo for Echoing {
 }
 
 async fn start_agent(name: &str, ip: IpAddr) -> Result<Agent> {
-    Ok(Agent::builder().name(name).bind((ip, 0).into()).open(true).start().await?.0)
+    let builder = Agent::builder().name(name).bind((ip, 0).into()).open(true);
+    Ok(builder.start().await?.0)
 }
 
 /// Starts a server that runs until the process ends, and returns its address.
