@@ -23,7 +23,8 @@ fn free_address() -> SocketAddr {
         .unwrap()
 }
 
-/// Counts the established TCP sockets of this machine whose own address is `address`.
+/// Counts the established TCP sockets of this machine whose own address is `address`. It leaves out the idle
+/// connections of watchers, which alone have the kernel's keepalive.
 fn accepted_connections(address: SocketAddr) -> usize {
     let SocketAddr::V4(address) = address else {
         unreachable!()
@@ -35,7 +36,8 @@ fn accepted_connections(address: SocketAddr) -> usize {
     );
     let is_established_here = |line: &&str| {
         let fields: Vec<_> = line.split_whitespace().collect();
-        fields[1] == local && fields[3] == "01"
+        let has_keepalive = fields[5].starts_with("02");
+        fields[1] == local && fields[3] == "01" && !has_keepalive
     };
     std::fs::read_to_string("/proc/net/tcp")
         .unwrap()
