@@ -128,7 +128,7 @@ hearsay demo up 2
 "$example/pack.sh" 1.0 "$work/web.tar.gz"
 hearsay update web=1.0 --archive "$work/web.tar.gz" --on all --soak 0s
 # The first operation on the service gets the number 2.
-hearsay stack add "$example/../../../examples/stacks/greeter"
+hearsay stack add "$example/../stacks/greeter"
 hearsay service add hello --stack greeter --on h1 --soak 0s
 hearsay service stop hello
 hearsay batch run --count 3 --on all -- echo {}
