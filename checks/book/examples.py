@@ -3,7 +3,7 @@
 # Usage: examples.py PROGRAMS [--show] [PAGE...]
 # programs: tests
 # needs: namespaces apt:curl apt:jq apt:openssl apt:mosquitto_sub=mosquitto-clients
-# needs: apt:pg_ctlcluster=postgresql deb:redis-server apt:redis-cli=redis-tools deb:serf
+# needs: apt:pg_ctlcluster=postgresql apt:redis-server apt:redis-cli=redis-tools deb:serf
 # reads: README.md docs/*.md docs/control/*.md docs/home/*.md docs/lab/*.md docs/library/*.md
 # reads: package:hearsay-cli package:hearsay-home package:hearsay-lab package:gossip-sim package:master
 # reads: examples experiments packaging

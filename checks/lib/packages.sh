@@ -130,9 +130,6 @@ from_debian() {
     command -v apt-get >/dev/null || lacks "$1: install the package $2"
     export CHECK_PACKAGES=${CHECK_PACKAGES:-$work/packages}
     unpack_with_dependencies "$CHECK_PACKAGES" "$2"
-    # The command can be a link to a program of a package that is installed, and so was not unpacked.
-    local link=$CHECK_PACKAGES/usr/bin/$1
-    if [ -L "$link" ] && [ ! -e "$link" ]; then ln -sf "/usr/bin/$(readlink "$link")" "$link"; fi
     # Some programs run as an unprivileged user.
     chmod o+x "$work"
     PATH=$PATH$(printf ':%s' "$CHECK_PACKAGES"/usr/{bin,sbin,lib/postgresql/*/bin})

@@ -55,6 +55,10 @@ impl Incoming {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.open.len().max(self.seen.as_slice().len()) >= RECORDS_MAX
     }

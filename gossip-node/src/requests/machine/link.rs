@@ -19,7 +19,7 @@ use super::receipts::{ACK_DELAY, Receipts};
 use super::wire::{self, Body, CANCEL_LEN, CHUNK_HEADER_LEN, DataWriter, Frame, LinkId, Packet, UNKNOWN_LINK};
 use super::{Cause, Shared, Ticket, Transmit, Verdict};
 
-/// The interval at which a link with open calls checks that the member's process is still the same.
+/// The silence after which a link with open requests checks that the member still has its end.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of unanswered hellos after which they also go through a third member.
@@ -213,7 +213,12 @@ impl Link {
     }
 
     fn keep_alive_at(&self) -> Option<Instant> {
-        (!self.outgoing.is_empty()).then(|| self.flight.last_sent_at() + KEEP_ALIVE_INTERVAL)
+        let is_in_use = !self.outgoing.is_empty() || !self.incoming.is_empty();
+        let last_contact = self
+            .flight
+            .last_sent_at()
+            .max(self.last_accepted_at.unwrap_or(Instant::ZERO));
+        is_in_use.then(|| last_contact + KEEP_ALIVE_INTERVAL)
     }
 
     fn has_contents(&self) -> bool {

@@ -81,8 +81,9 @@ impl World {
             let (member, at) = (world.draw_member(), world.rng.random_range(0..TROUBLE_ENDS_MS));
             world.plan(at, member, step);
         }
+        // These calls must succeed. If two met on a link that one end has lost, one could fail as "may have run".
         for member in 0..MEMBER_COUNT {
-            world.plan(TROUBLE_ENDS_MS + 20_000, member, Step::Call);
+            world.plan(TROUBLE_ENDS_MS + 20_000 * (1 + u64::from(member)), member, Step::Call);
         }
         world
     }
@@ -253,7 +254,8 @@ impl World {
 
 #[test]
 fn no_request_runs_twice_each_error_is_true_and_all_memory_is_freed() {
-    for seed in 0..hearsay_testing::size(25, 30_000) {
+    // In seed 950, a caller loses its link in the middle of a long request, and never calls again.
+    for seed in (0..hearsay_testing::size(25, 30_000)).chain([950]) {
         println!("seed {seed}");
         let mut world = World::new(seed);
         world.run();
