@@ -9,10 +9,10 @@ use crate::model::address::Address;
 use crate::model::member::Metadata;
 use crate::wire::extension::KIND_SERVICE;
 
-/// # Further commands, as values
 /// The longest wait for confirmations before a leave, in probe timeouts. That is 5 s with the preset `lan`.
 const HANDOVER_PROBE_TIMEOUTS: u32 = 10;
 
+/// # Further commands, as values
 impl<A: Address> Node<A> {
     /// Processes a request at `now`. Drain the outputs afterwards, as after [`handle`](Self::handle).
     ///

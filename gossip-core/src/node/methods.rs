@@ -50,7 +50,8 @@ impl<A: Address> Node<A> {
     /// Leaves the cluster. Keep driving the node until it reports [`Event::Left`](crate::Event::Left).
     ///
     /// The node first waits until the live members have confirmed its events and answers, but at most for ten
-    /// [probe timeouts](Config::probe_timeout).
+    /// [probe timeouts](Config::probe_timeout). If [`events_unconfirmed`](Self::events_unconfirmed) is above 0 after
+    /// that, some member may lack these events.
     ///
     /// # Errors
     /// If the node is already leaving.

@@ -7,9 +7,9 @@
 //! kill -INT %1
 //! curl 127.0.0.3:7600/keys/greeting
 //! ```
-//! The arguments are the member's name and IP address, the name of the member that may found the cluster, and the seeds.
-//! Gossip uses port 7400, and clients port 7600. Beyond loopback, the variable `HEARSAY_KEYRING` must name a file with
-//! the cluster's key, which `hearsay keygen` makes.
+//! The arguments are the member's name and IP address, the name of the member that may found the cluster, and the
+//! seeds. Gossip uses port 7400, and clients port 7600. Beyond loopback, the variable `HEARSAY_KEYRING` must name a
+//! file with the cluster's key, which `hearsay keygen` makes.
 //!
 //! Any member takes a client's call, and the library passes it to the member that has the key. Values are text. Each
 //! key exists only once, so a crash loses the keys of one member.

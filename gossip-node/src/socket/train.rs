@@ -10,7 +10,7 @@ const SEGMENT_LEN_MIN: usize = 512;
 const SEGMENTS_MAX: usize = 64;
 const BYTES_MAX: usize = 65_000;
 
-/// Datagrams of one length. Only the last may be shorter.
+/// A *train*: datagrams to one receiver that go in one call. They have one length, except that the last may be shorter.
 #[derive(Debug, Default)]
 pub(super) struct Train {
     /// `None` while the train is empty.

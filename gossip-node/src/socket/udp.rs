@@ -31,7 +31,7 @@ pub(super) struct Udp {
     /// The control message that sets the source address if the socket is bound to all addresses. Only Linux uses it;
     /// other systems choose the source address themselves.
     source_control: Option<Vec<u8>>,
-    /// The datagrams that wait for `uncork`. It is `None` if the kernel or a network device takes no trains.
+    /// The datagrams that wait while the socket is corked. It is `None` if the kernel or a device takes no trains.
     train: Option<Train>,
     is_corked: bool,
 }

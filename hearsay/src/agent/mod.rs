@@ -210,7 +210,7 @@ async fn run_once(
     Ok((shutdown == Shutdown::Restart).then(|| running.settings.borrow().clone()))
 }
 
-/// Logs an event if it says that a member has joined, failed, left or restarted.
+/// Logs a change if it says that a member has joined, failed, left or restarted.
 fn log_membership(MemberChange { change, member, .. }: &MemberChange) {
     let what = match change {
         Change::Alive => "joined",
