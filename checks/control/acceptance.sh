@@ -92,7 +92,7 @@ row_server() {
 row_history() {
     run hearsay exec --on h1 -- true
     run hearsay history --host h1 | tee out
-    grep -q 'task.ended  h1 .*SUCCESSFUL' out
+    grep -q 'admin  job [0-9]*  true  SUCCESSFUL' out
 }
 
 row_queue() {

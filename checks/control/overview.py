@@ -68,6 +68,11 @@ def one_failure(scene: Scene, page: Page, files: Path | None) -> None:
             page.picture("overview")
             page.click("Job 1: disk-space")
             page.see("199 succeeded")
+
+        save(demo, "disk-space", "true", "0 6 1 * *")
+        demo.run("schedule", "run", "disk-space")
+        page.click("Overview")
+        page.see("Nothing now or in the last 7 days", ".attention")
         page.open("about:blank")
 
 

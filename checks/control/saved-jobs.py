@@ -15,6 +15,7 @@ from lib.harness import Scene, equal, expect, serve, until
 
 HOSTS = 3
 SECRET = "hunter2-of-the-check"
+DESCRIPTION = "Restarts a service that hangs. Its users lose their connections."
 MARKUP = "<img src=x onerror=alert(1)>"
 
 # The hosts of a demo are this machine, so the job only says that it restarts something. It fails for postgres.
@@ -65,7 +66,7 @@ def admin_saves_the_job(team: Team) -> None:
     team.log_in("admin")
     page.click("Schedules")
     page.click("New saved job")
-    page.write(name="restart-service")
+    page.write(name="restart-service", description=DESCRIPTION)
 
     page.click("Add a parameter")
     write(page, "parameter-1", name="service", description="The one that hangs", choices="nginx\nredis\npostgres")
@@ -137,6 +138,8 @@ def help_desk_runs_it(team: Team) -> None:
 
     page.click("restart-service")
     page.see("The one that hangs", ".start")
+    page.see(DESCRIPTION)
+    page.see("It runs on 2 hosts: h1, h2", ".start")
     equal(team.buttons(), ["Run now"], "the help desk's buttons")
     run_restart(page, "redis", "1; id")
     page.see("ticket", ".start .problem")
@@ -194,6 +197,48 @@ def admin_reads_the_results(team: Team) -> None:
     page.see("task.started")
 
 
+def admin_reads_the_history_of_a_host(team: Team) -> None:
+    page = team.page
+    source = team.demo.folder / "motd"
+    source.write_text("hello")
+    for _ in range(2):
+        team.demo.run("put", source, team.demo.folder / "site.conf", "--on", "h1")
+
+    team.visit("hosts/h1")
+    page.click("What has changed")
+    results = ["successfulunchanged", "successfulchanged", "successful", "failed", "successful"]
+    until(lambda: ["".join(text.split()) for text in page.texts(".result")], results, "the results of the jobs")
+    page.see("helpdesk", "tr:has(.result .FAILED)")
+    expect("task." not in page.text(), "the tasks have no lines of their own")
+    page.look("history-of-host")
+
+    page.write(search="site.conf")
+    choose(page, "since", "the last hour")
+    until(lambda: len(page.texts("tbody tr")), 2, "the lines about the file")
+
+
+def help_desk_waits_its_turn(team: Team) -> None:
+    page = team.page
+    gate = team.demo.folder / "gate"
+    stage = {"on": "h1", "exec": {"shell": f'until [ -e "{gate}" ]; do sleep 0.1; done; echo {{{{user}}}} is unlocked'}}
+    job = {"parameters": {"user": {"choices": ["ann", "bob"]}}, "stage": [stage]}
+    team.demo.api("POST", "schedules", {"name": "unlock", "job": job})
+    team.demo.run("schedule", "allow", "unlock", "helpdesk")
+    first = team.demo.api("POST", "schedules/unlock/run", {"values": {"user": "ann"}})["job"]
+
+    team.log_in("helpdesk", has_role=False)
+    page.click("unlock")
+    choose(page, "value-user", "bob")
+    page.click("Run now")
+    page.see(f"waits for job {first}")
+    page.look("helpdesk-waits")
+    gate.touch()
+    page.see("bob is unlocked", ".group")
+
+    team.demo.run("schedule", "rm", "unlock")
+    team.log_in("admin")
+
+
 def admin_adds_a_secret_parameter(team: Team) -> None:
     page = team.page
     team.visit("schedules/restart-service/edit")
@@ -204,12 +249,20 @@ def admin_adds_a_secret_parameter(team: Team) -> None:
     page.click("Add a stage")
     write(page, "stage-2", code="printenv 'PIN'")
     page.click("Add a variable", "[aria-label='Stage 2'] button")
-    choose(page, "stage-2-variable-1-source", "Masked text")
     write(page, "stage-2-variable-1", name="PIN", value="{{pin}}")
+    page.click("Save")
+    page.see("Stage 2, variable PIN: `pin` is secret", ".problem")
+    page.see('a variable of the kind "Masked text"', ".problem")
+    page.look("secret-in-text")
+
+    choose(page, "stage-2-variable-1-source", "Masked text")
+    write(page, "stage-2-variable-1", value="{{pin}}")
+    page.click(None, "[aria-label='Move parameter 3 up']")
     page.click(None, "[aria-label='Move stage 2 up']")
     page.click("Save")
 
     page.see(MARKUP, ".start")
+    equal([text.split()[0] for text in page.texts(".start label")], ["service", "pin", "ticket"], "the order of fields")
     page.act(page.find("[name=value-pin][type=password]"), "value", {"text": "4711-0815"})
     run_restart(page, "nginx", "OPS-8")
     page.see("***", "#stage-1 pre")
@@ -394,6 +447,8 @@ def check(scene: Scene, page: Page, files: Path | None) -> None:
             admin_allows_the_help_desk(team)
             help_desk_runs_it(team)
             admin_reads_the_results(team)
+            admin_reads_the_history_of_a_host(team)
+            help_desk_waits_its_turn(team)
             admin_adds_a_secret_parameter(team)
             removing_the_secret_warns(team)
             editing_keeps_what_the_form_lacks(team)

@@ -98,9 +98,43 @@ impl fmt::Display for FileResult {
     }
 }
 
+/// Returns whether a task that has copied a file or a folder with success has changed anything, or in a dry run would.
+/// `log` is the end of its complete log. Returns `None` if that does not tell.
+#[must_use]
+pub fn has_copy_changed(log: &str, is_dry_run: bool) -> Option<bool> {
+    let last_line = log.lines().rfind(|line| parse_warning(line).is_none())?;
+    if is_dry_run {
+        // Anything else is the end of a difference.
+        return Some(last_line != "no change");
+    }
+
+    match FileResult::parse(last_line) {
+        Some(result) => Some(result.outcome != FileOutcome::Unchanged),
+        // The result of a folder has no mode.
+        None if last_line == "unchanged" => Some(false),
+        None => (last_line == "changed" || last_line.starts_with("changed (")).then_some(true),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_line_tells_whether_a_copy_has_changed_anything() {
+        for (log, is_dry_run, expected) in [
+            ("unchanged\nchanged (mode 644)\n", false, Some(true)),
+            ("syntax okunchanged (mode 644)\n", false, Some(false)),
+            ("changed (1 new, 0 replaced)\n", false, Some(true)),
+            ("unchanged\nhearsay: warning: a link\n", false, Some(false)),
+            ("syntax ok\n", false, None),
+            ("no change\n", true, Some(false)),
+            ("-old\n+new\n no change\n", true, Some(true)),
+            ("", true, None),
+        ] {
+            assert_eq!(has_copy_changed(log, is_dry_run), expected, "{log}");
+        }
+    }
 
     #[test]
     fn messages_and_warnings_keep_their_released_wording() {

@@ -130,6 +130,11 @@ literal_schema!(JobTemplate as "SavedJob", |generator| {
             "additionalProperties":
                 scalar_or([generator.subschema_for::<Parameter>(), generator.subschema_for::<Withheld>()]),
         },
+        "parameter_order": {
+            "description": "Names of `parameters`, in the order of the form. The others follow alphabetically.",
+            "type": "array",
+            "items": { "type": "string" },
+        },
     },
 });
 

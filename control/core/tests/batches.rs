@@ -284,6 +284,7 @@ fn a_label_sets_the_slots_and_an_exclusive_job_takes_them() {
         job,
         key: None,
         former: None,
+        follows: Vec::new(),
     }));
 
     server.succeed("h1");

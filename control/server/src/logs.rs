@@ -195,6 +195,14 @@ impl TaskLog {
         }
     }
 
+    /// Reads the last `max` bytes as text. Returns `None` if some of them are missing from a log of `length` bytes.
+    pub(crate) fn read_end(&self, length: u64, max: usize) -> Option<String> {
+        let offset = length.saturating_sub(max as u64);
+        let chunk = self.read(offset, max).ok()?;
+        let is_whole = chunk.offset == offset && offset + chunk.data.len() as u64 == length;
+        is_whole.then(|| String::from_utf8_lossy(&chunk.data).into_owned())
+    }
+
     /// Reads at most `max` bytes of one piece, starting at `offset` or, after a gap, at the next stored byte.
     pub(crate) fn read(&self, offset: u64, max: usize) -> io::Result<LogChunk> {
         for (i, &piece) in self.pieces.iter().enumerate() {

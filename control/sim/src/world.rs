@@ -247,10 +247,9 @@ impl World {
         });
         let stages = stages.collect();
         new_submission(NewJob {
-            name: String::new(),
-            keep_going: false,
             exclusive: Some(draw.chance(60)),
             stage: stages,
+            ..NewJob::default()
         })
     }
 
@@ -282,10 +281,9 @@ impl World {
         self.run_until("debt", |world, _| UpdateChecker::check_all_ended(&world.server.store));
 
         let job = NewJob {
-            name: String::new(),
-            keep_going: false,
             exclusive: Some(true),
             stage: vec![new_stage("all")],
+            ..NewJob::default()
         };
         self.server.request(&self.context, Request::Submit(new_submission(job)));
         self.step();
@@ -353,5 +351,6 @@ fn new_submission(job: NewJob) -> Submission {
         job,
         key: None,
         former: None,
+        follows: Vec::new(),
     }
 }

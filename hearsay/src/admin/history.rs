@@ -1,11 +1,14 @@
 //! `hearsay history`: prints the events that the control server has recorded, and can follow new ones.
 
+use std::collections::BTreeSet;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use hearsay_control::model::duration;
 use hearsay_control::model::event::Event;
+use hearsay_control::model::job::{JobId, State};
 use hearsay_control::model::time::Time;
+use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
 use super::follow::stream::{READ_TIMEOUT, RECONNECT_DELAY, RECONNECT_TIMEOUT};
@@ -14,9 +17,14 @@ use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output;
 
+/// The number of files, packages and units that the line of a job names. Its JSON has all.
+const DETAILS_SHOWN: usize = 3;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct HistoryArguments {
-    /// Only what belongs to this host.
+    /// Only what belongs to this host, with one line for each job: who ran what, and whether it changed the host.
+    ///
+    /// With --job, the lines are those of the job's single tasks.
     #[arg(long)]
     host: Option<String>,
     /// Only what belongs to this job.
@@ -28,6 +36,9 @@ pub(crate) struct HistoryArguments {
     /// Only what happened in this time, such as 2h, or from a date or time in UTC on: 2026-12-18, "2026-12-18 10:42".
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<Time>,
+    /// With --host: only the lines with all these words, such as a path or a package, in any letter case.
+    #[arg(long, value_name = "WORDS", requires = "host", conflicts_with = "job")]
+    search: Option<String>,
     /// Most lines, counted from the newest. 0: all. Default: 100, and all with --job or --since.
     #[arg(long, value_name = "NUMBER")]
     limit: Option<usize>,
@@ -36,27 +47,65 @@ pub(crate) struct HistoryArguments {
     follow: bool,
 }
 
+/// An event, perhaps with the summary of its job.
+#[derive(Deserialize)]
+struct HistoryLine {
+    #[serde(flatten)]
+    event: Event,
+    summary: Option<JobSummary>,
+}
+
+/// What a job has done on one host.
+#[derive(Deserialize)]
+struct JobSummary {
+    who: String,
+    name: String,
+    schedule: Option<String>,
+    state: State,
+    reason: Option<String>,
+    /// `changed`, `unchanged` or `would_change`, if it is known.
+    effect: Option<String>,
+    details: Vec<String>,
+}
+
+/// Prints the lines of the history.
+struct HistoryPrinter {
+    json: bool,
+    /// The number of the last event.
+    last_id: u64,
+    /// The jobs that were printed as running. Each of their tasks brings another summary, which would say the same.
+    running: BTreeSet<JobId>,
+}
+
 impl HistoryArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let summaries = if self.host.is_some() && self.job.is_none() {
+            "summaries=true&"
+        } else {
+            ""
+        };
+        let search = self
+            .search
+            .map_or_default(|words| format!("search={}&", encode(&words)));
         let host = self.host.map_or_default(|host| format!("host={}&", encode(&host)));
         let job = self.job.map_or_default(|job| format!("job={job}&"));
         let who = self.who.map_or_default(|who| format!("who={}&", encode(&who)));
         let since = self.since.map_or_default(|Time(unix_ms)| format!("since={unix_ms}&"));
         // Without `kinds=all`, a server of release 0.1.4 leaves out most kinds.
-        let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
+        let path = format!("/api/events?kinds=all&{host}{job}{who}{since}{summaries}{search}");
 
         let is_bounded = self.job.is_some() || self.since.is_some();
         let limit = self.limit.unwrap_or(if is_bounded { 0 } else { pages::DEFAULT_LIMIT });
         // "before" is the query parameter that asks for the next page of older events.
         let (events, has_more) = pages::fetch_newest(client, &path, "before", limit).await?;
 
-        let mut last_id = 0;
+        let mut printer = HistoryPrinter { json, last_id: 0, running: BTreeSet::new() };
         for event in events.iter().rev() {
-            last_id = print_event(event.get(), json)?;
+            printer.print(event.get())?;
         }
 
         if self.follow {
-            return follow_events(client, &path, last_id, json).await;
+            return follow_events(client, &path, printer).await;
         }
         if has_more {
             output::warn(format_args!("these are the newest {limit} lines: --limit 0 prints all"));
@@ -80,18 +129,18 @@ fn parse_since(text: &str) -> Result<Time> {
     Ok(Time(0).after(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
 }
 
-/// Prints the events after the number `last_id` as they happen, without end, even across restarts of the server.
-async fn follow_events(client: &Client, path: &str, mut last_id: u64, json: bool) -> Result<(), Error> {
+/// Prints the events after those of `printer` as they happen, without end, even across restarts of the server.
+async fn follow_events(client: &Client, path: &str, mut printer: HistoryPrinter) -> Result<(), Error> {
     let mut connected_at = Instant::now();
     loop {
-        let stream_path = format!("{path}follow=true&heartbeat=true&after={last_id}");
+        let stream_path = format!("{path}follow=true&heartbeat=true&after={}", printer.last_id);
         match client.get_reader(&stream_path).await {
             Ok(mut lines) => {
                 while let Ok(Ok(line)) = timeout(READ_TIMEOUT, lines.read_raw_line()).await
                     && line.ends_with(b"\n")
                 {
                     if !line.trim_ascii().is_empty() {
-                        last_id = print_event(String::from_utf8_lossy(&line).trim(), json)?;
+                        printer.print(String::from_utf8_lossy(&line).trim())?;
                     }
                 }
                 connected_at = Instant::now();
@@ -103,15 +152,57 @@ async fn follow_events(client: &Client, path: &str, mut last_id: u64, json: bool
     }
 }
 
-/// Prints an event, and returns its number.
-fn print_event(text: &str, json: bool) -> Result<u64, Error> {
-    let event: Event = parse(text)?;
-    if json {
-        output::print(text)?;
-    } else {
-        print_event_line(&event)?;
+impl HistoryPrinter {
+    /// Prints a line that the server has sent as JSON.
+    fn print(&mut self, text: &str) -> Result<(), Error> {
+        let HistoryLine { event, summary } = parse(text)?;
+        self.last_id = event.id;
+        let Some((job, summary)) = event.job.zip(summary) else {
+            return if self.json {
+                output::print(text)
+            } else {
+                print_event_line(&event)
+            };
+        };
+
+        if !summary.state.is_open() {
+            self.running.remove(&job);
+        } else if !self.running.insert(job) {
+            return Ok(());
+        }
+        if self.json {
+            output::print(text)
+        } else {
+            output::print(summary.line(event.at, job))
+        }
     }
-    Ok(event.id)
+}
+
+impl JobSummary {
+    fn line(self, at: Time, job: JobId) -> String {
+        let Self {
+            who,
+            name,
+            schedule,
+            state,
+            reason,
+            effect,
+            mut details,
+        } = self;
+        let schedule = schedule.filter(|schedule| *schedule != name);
+        let schedule = schedule.map_or_default(|schedule| format!(" (schedule {schedule})"));
+        let effect = effect.map_or_default(|effect| format!(", {}", effect.replace('_', " ")));
+        let reason = reason.map_or_default(|reason| format!(": {reason}"));
+
+        let more = details.len().saturating_sub(DETAILS_SHOWN);
+        details.truncate(DETAILS_SHOWN);
+        details.extend((more > 0).then(|| format!("and {more} more")));
+
+        let (state, details) = (state.name(), details.join("; "));
+        output::escape(
+            format!("{at}  {who}  job {job}  {name}{schedule}  {state}{effect}{reason}  {details}").trim_end(),
+        )
+    }
 }
 
 fn print_event_line(event: &Event) -> Result<(), Error> {

@@ -14,7 +14,7 @@ pub(crate) struct JobListArguments {
     /// Host that has a task of the job. The list then has that host's own result.
     #[arg(long)]
     host: Option<String>,
-    /// Words that the name of the job contains, in any letter case.
+    /// Words in the name of the job, or in the paths and packages that it writes, in any letter case.
     #[arg(long, value_name = "WORDS")]
     search: Option<String>,
     /// Schedule that has started the job.
@@ -79,7 +79,7 @@ fn job_row(job: Job) -> [String; 6] {
     [
         job.id.to_string(),
         job.state.name().to_owned() + &host_state,
-        job.author,
+        job.started_by.unwrap_or(job.author),
         submitted,
         took,
         output::escape(&job.name),

@@ -75,9 +75,9 @@ impl TargetFlags {
         // With `exclusive: None`, the action decides whether the job waits for earlier exclusive jobs on its hosts.
         Ok(NewJob {
             name,
-            exclusive: None,
             keep_going,
             stage: vec![stage],
+            ..NewJob::default()
         })
     }
 }

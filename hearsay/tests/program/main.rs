@@ -20,6 +20,8 @@ mod first_hour;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod following;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod history;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod integrations;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod inventory;

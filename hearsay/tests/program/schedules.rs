@@ -264,7 +264,7 @@ fn a_help_desk_runs_a_saved_job_with_values_that_arrive_unchanged() {
     demo.run_ok(&words("schedule allow restart desk"));
 
     let shown = desk(&words("schedule show restart")).stdout;
-    let parameters = "  parameter note=none\n  parameter service, required, one of nginx redis cron: what to restart\n";
+    let parameters = "  parameter service, required, one of nginx redis cron: what to restart\n  parameter note=none\n";
     assert!(shown.contains(parameters) && !shown.contains("printf"), "{shown}");
 
     let note = "it's \"$(id)\"; `id` * {{service}} é";
@@ -413,4 +413,62 @@ fn a_colleague_takes_over_and_changes_the_password_without_the_original_files() 
             .stderr
             .contains("no parameter `site`")
     );
+}
+
+#[test]
+fn a_saved_job_keeps_its_order_and_an_identical_edit_does_nothing() {
+    let demo = Demo::up("2");
+    demo.0.write("big", &"x".repeat(200_000));
+    let stages = format!(
+        "[[stage]]\non = 'h2'\nfile = {{ from = 'big', to = '{}' }}\n[[stage]]\non = 'h1'\nexec.shell = 'true'\n",
+        demo.0.path("copy").display()
+    );
+    let parameters = "[parameters]\nuser = {}\npassword = { secret = true }\nticket = ''\n";
+
+    for (name, parameters) in [("plain", ""), ("reset", parameters)] {
+        let job = format!("description = 'Sets a password.'\n{parameters}{stages}");
+        let file = demo.0.write("job.toml", &job);
+        demo.run_ok(&["schedule", "add", name, "--job", &file]);
+        let shown = demo.run_ok(&["schedule", "show", name]);
+        assert!(
+            shown.contains("  about     Sets a password.\n  hosts     h1, h2\n"),
+            "{shown}"
+        );
+
+        let exported = demo
+            .0
+            .write("exported.toml", &demo.run_ok(&["schedule", "export", name]));
+        let edit = |flags: &[&str]| demo.run_ok(&[&["schedule", "edit", name, "--job"], flags].concat());
+        for flags in [&[&*file][..], &[&file, "--dry-run"], &[&exported]] {
+            assert_eq!(edit(flags), format!("schedule {name} is unchanged\n"), "{flags:?}");
+        }
+
+        demo.0.write("job.toml", &job.replace("'true'", "'false'"));
+        let difference = edit(&[&file, "--dry-run"]);
+        let changed = Vec::from_iter(difference.lines().filter(|line| line.starts_with(['-', '+'])));
+        assert_eq!(
+            changed,
+            [
+                "--- saved",
+                "+++ new",
+                "-exec.shell = \"true\"",
+                "+exec.shell = \"false\""
+            ]
+        );
+        assert_eq!(demo.run_ok(&["schedule", "show", name]), shown);
+
+        edit(&[&file]);
+        assert!(demo.run_ok(&["schedule", "show", name]).contains("with new work"));
+    }
+
+    for command in ["show", "export"] {
+        let text = demo.run_ok(&["schedule", command, "reset"]);
+        let lines = text.lines().map(|line| line.trim_start_matches("  parameter "));
+        let names = lines.filter_map(|line| {
+            ["user", "password", "ticket"]
+                .into_iter()
+                .find(|name| line.starts_with(name))
+        });
+        assert!(names.eq(["user", "password", "ticket"]), "{text}");
+    }
 }

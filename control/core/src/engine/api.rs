@@ -158,6 +158,8 @@ pub struct Submission {
     pub key: Option<(String, String)>,
     /// The job that the database already has for this author and key, with the hash of its request's body.
     pub former: Option<(JobId, String)>,
+    /// The earlier jobs that must end before this one starts.
+    pub follows: Vec<JobId>,
 }
 
 /// A request to enrol a machine as a host.

@@ -265,8 +265,11 @@ impl Engine {
         }
     }
 
-    /// Returns the reason why an exclusive job has to wait, or `None` if the job may start.
+    /// Returns the reason why a job has to wait, or `None` if it may start.
     fn waiting_reason(&self, job: &JobEntry) -> Option<String> {
+        if let Some(earlier) = job.row.follows.iter().rfind(|&&earlier| self.is_job_open(earlier)) {
+            return Some(format!("waits for job {earlier}"));
+        }
         if !job.row.exclusive {
             return None;
         }
@@ -346,6 +349,9 @@ impl Engine {
                 }
             }
         }
+
+        self.following_jobs.remove(&id);
+        self.jobs_to_advance.extend(self.following_jobs.range(id..));
 
         self.ended_jobs.push(id);
         let mut detail = state.name().to_owned();

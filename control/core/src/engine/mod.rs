@@ -68,6 +68,8 @@ pub struct Engine {
     ended_jobs: Vec<JobId>,
     /// The open exclusive jobs of each host. An exclusive job waits for the earlier ones with which it shares a host.
     exclusive_queues: BTreeMap<String, BTreeSet<JobId>>,
+    /// The open jobs that [follow](job::Job::follows) others.
+    following_jobs: BTreeSet<JobId>,
     /// The jobs that run an item of a batch. They record no events.
     item_jobs: BTreeSet<JobId>,
     /// The jobs that the current input has affected, and that have yet to be advanced.

@@ -17,6 +17,9 @@ use crate::model::time::Now;
 /// The maximum length of a job's name and of a request's idempotency key, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
 
+/// The maximum length of a job's description, in bytes.
+const DESCRIPTION_BYTES_MAX: usize = 2000;
+
 /// The maximum number of hosts that a refusal names.
 const LISTED_HOSTS_MAX: usize = 100;
 
@@ -25,7 +28,13 @@ pub(crate) type StageHosts = (job::Stage, Vec<String>);
 
 impl Engine {
     pub(super) fn submit(&mut self, now: Now, submission: Submission) -> Result<Answer, Refusal> {
-        let Submission { author, job: new, key, former: stored_duplicate } = submission;
+        let Submission {
+            author,
+            job: new,
+            key,
+            former: stored_duplicate,
+            follows,
+        } = submission;
         if let Some(id) = self.find_duplicate(&author, key.as_ref(), stored_duplicate)? {
             return Ok(Answer::Job(id));
         }
@@ -33,7 +42,10 @@ impl Engine {
         let name = new.name.clone();
         let keep_going = new.keep_going;
         let (exclusive, stages) = self.resolve_job(new)?;
-        let row = new_job(now, author, name, key, exclusive);
+        let row = job::Job {
+            follows,
+            ..new_job(now, author, name, key, exclusive)
+        };
         Ok(self.create_job(now, row, keep_going, stages))
     }
 
@@ -130,6 +142,10 @@ impl Engine {
     /// Checks a new job. Returns whether it is exclusive, and its stages with their hosts.
     fn resolve_job(&self, new: NewJob) -> Result<(bool, Vec<StageHosts>), Refusal> {
         text::check("`name`", &new.name, TEXT_BYTES_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
+        if new.description.len() > DESCRIPTION_BYTES_MAX {
+            let detail = format!("`description` has more than {DESCRIPTION_BYTES_MAX} bytes: shorten it");
+            return Err(refuse(Problem::Invalid, detail));
+        }
         if new.stage.is_empty() {
             return Err(refuse(
                 Problem::Invalid,
@@ -228,6 +244,7 @@ impl Engine {
             author: who,
             request_key: None,
             request_hash: None,
+            follows: Vec::new(),
             retry_of: Some(old.id),
             created_at: now.wall,
             started_at: None,
@@ -306,6 +323,9 @@ impl Engine {
                     .insert(job.row.id);
             }
         }
+        if !job.row.follows.is_empty() {
+            self.following_jobs.insert(job.row.id);
+        }
         self.jobs_to_advance.insert(job.row.id);
         self.jobs.insert(job.row.id, job);
     }
@@ -333,6 +353,7 @@ fn new_job(now: Now, author: String, name: String, key: Option<(String, String)>
         request_key,
         request_hash,
         exclusive,
+        follows: Vec::new(),
         retry_of: None,
         created_at: now.wall,
         started_at: None,

@@ -38,6 +38,7 @@ fn fleet_with_job() -> Fleet {
         key: None,
         // The database has no earlier job for this request.
         former: None,
+        follows: Vec::new(),
     };
     // 2 is the number of the request, which its answer repeats.
     fleet.handle_input(

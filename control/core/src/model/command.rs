@@ -148,6 +148,7 @@ impl From<Command> for NewJob {
 
         Self {
             name: name.chars().take(60).collect(),
+            description: String::new(),
             exclusive,
             keep_going: false,
             stage: vec![NewStage::new(on, action)],

@@ -74,6 +74,8 @@ impl State {
 pub struct NewJob {
     /// Name for people. May be empty.
     pub name: String,
+    /// An explanation for those who run the job as a saved one. May be empty.
+    pub description: String,
     /// True if the job waits for earlier exclusive jobs with which it shares a host. Without a value, its actions
     /// decide.
     pub exclusive: Option<bool>,
@@ -209,6 +211,9 @@ pub struct Job {
     pub request_hash: Option<String>,
     /// True if the job waits for earlier exclusive jobs with which it shares a host.
     pub exclusive: bool,
+    /// The earlier jobs that must end before this one starts.
+    #[serde(skip)]
+    pub follows: Vec<JobId>,
     /// The earlier job that this job retries.
     pub retry_of: Option<JobId>,
     /// Time at which it was submitted.

@@ -35,6 +35,10 @@ pub(super) struct JobFields {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(length(max = 256)))]
     name: String,
+    /// What a saved job does, for those who run it, in at most 2,000 bytes. Default: none.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(length(max = 2000)))]
+    description: String,
     /// If true, the job waits for earlier exclusive jobs with which it shares a host. Default: true if it has the
     /// action `file` or `reboot`.
     exclusive: Option<bool>,
@@ -235,21 +239,29 @@ impl TryFrom<JobFields> for NewJob {
     type Error = anyhow::Error;
 
     fn try_from(fields: JobFields) -> Result<Self> {
-        let JobFields { name, exclusive, keep_going, stage, others } = fields;
+        let JobFields {
+            name,
+            description,
+            exclusive,
+            keep_going,
+            stage,
+            others,
+        } = fields;
         match (stage, others.keys().next()) {
-            (Some(stage), None) => Ok(Self { name, exclusive, keep_going, stage }),
+            (Some(stage), None) => Ok(Self { name, description, exclusive, keep_going, stage }),
             (None, _) if others.contains_key("command") => {
                 let command: Command = serde_json::from_value(others.into())?;
                 let job = Self::from(command);
                 Ok(Self {
                     name: if name.is_empty() { job.name } else { name },
+                    description,
                     exclusive: exclusive.or(job.exclusive),
                     keep_going,
                     stage: job.stage,
                 })
             }
             (_, Some(key)) => {
-                let keys = "`name`, `exclusive` and `stage`, and may have `keep_going`";
+                let keys = "`name`, `exclusive` and `stage`, and may have `keep_going` and `description`";
                 Err(anyhow!("unknown field `{key}`: a job has {keys}"))
             }
             (None, None) => Err(anyhow!("the job has no `stage`")),
@@ -455,11 +467,14 @@ impl Serialize for NewJob {
         let has_options = |stage: &NewStage| {
             stage.name.is_some() || matches!(stage.parallel, Parallel::Percent(_)) || !stage.options.is_empty()
         };
-        if !self.keep_going && !self.stage.iter().any(has_options) {
+        if !self.keep_going && self.description.is_empty() && !self.stage.iter().any(has_options) {
             return basic.serialize(serializer);
         }
 
         let mut json = json!(basic);
+        if !self.description.is_empty() {
+            json["description"] = self.description.as_str().into();
+        }
         if self.keep_going {
             json["keep_going"] = true.into();
         }

@@ -94,7 +94,7 @@ pub struct Situation<'a> {
     pub id: &'a str,
     /// The account in whose name the schedule runs.
     pub owner: &'a str,
-    /// The job of the last run, if that job has not ended.
+    /// The job of an earlier run that has not ended.
     pub open: Option<JobId>,
     /// Set if the schedule starts a run that it has missed.
     pub catch_up: Option<CatchUp>,
@@ -200,20 +200,13 @@ impl Progress {
 
     /// Claims a run that somebody has requested. Requests with the same `key` mean the same run. Any earlier claim must
     /// have been settled first.
-    ///
-    /// # Errors
-    /// The job of the last run has not ended. The error is the number of that job.
-    pub fn request(&mut self, situation: Situation<'_>, key: String, request: RunRequest) -> Result<(), JobId> {
-        if let Some(job) = situation.open {
-            return Err(job);
-        }
+    pub fn request(&mut self, owner: &str, key: String, request: RunRequest) {
         self.claim = Some(Claim {
             due: None,
-            author: situation.owner.to_owned(),
+            author: owner.to_owned(),
             key,
             request: Some(request),
         });
-        Ok(())
     }
 
     /// Claims the last due time again if its work was refused, no run has started since, and [`CatchUp`] admits it.

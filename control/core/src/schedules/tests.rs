@@ -116,13 +116,7 @@ fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
     let now = |hour| Now { wall: at(hour * HOUR), steady: Duration::MAX };
     let overlap = "skipped the run of 1970-01-01 01:00:00 UTC: job 7 of an earlier run has not ended";
     assert_eq!(progress.poll(now(1), &Hourly, busy)[0].to_string(), overlap);
-    assert_eq!(
-        (
-            progress.request(busy, "k".into(), RunRequest::default()),
-            progress.claim()
-        ),
-        (Err(7), None)
-    );
+    assert_eq!(progress.claim(), None);
 
     progress.poll(now(2), &Hourly, IDLE);
     assert_eq!(progress.poll(now(3), &Hourly, IDLE), [], "the claim comes first");
@@ -137,7 +131,7 @@ fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
         (at(3 * HOUR), &Cause::Refused("no host".into()))
     );
 
-    progress.request(IDLE, "k".into(), RunRequest::default()).unwrap();
+    progress.request(IDLE.owner, "k".into(), RunRequest::default());
     assert_eq!(progress.settle(at(0), Outcome::Refused("other".into())), None);
     assert_eq!(
         (progress.last_skip(), progress.last_run(), progress.claim()),

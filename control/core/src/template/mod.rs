@@ -38,6 +38,9 @@ const CHOICES_MAX: usize = 500;
 /// The value that stands in for one that only a run will give.
 const SAMPLE_VALUE: &str = "x";
 
+/// The key of a job that lists the names of its parameters in the author's order, since a JSON object has none.
+pub const ORDER_KEY: &str = "parameter_order";
+
 /// The values of parameters, by name.
 pub type Values = BTreeMap<String, String>;
 
@@ -70,7 +73,9 @@ impl TemplateError {
 #[derive(Debug, Clone)]
 pub struct JobTemplate {
     parameters: BTreeMap<String, Parameter>,
-    /// The job without the key `parameters`.
+    /// The value of [`ORDER_KEY`].
+    order: Vec<String>,
+    /// The job without its declarations and their order.
     body: Value,
     /// The kinds of places in which each parameter is used.
     uses: BTreeMap<String, BTreeSet<Place>>,
@@ -86,6 +91,12 @@ impl JobTemplate {
         let Some(declarations) = body.as_object_mut().and_then(|job| job.remove("parameters")) else {
             return Ok(None);
         };
+
+        let order = body.as_object_mut().and_then(|job| job.remove(ORDER_KEY));
+        let order = order.map_or(Ok(Vec::new()), serde_json::from_value).map_err(|_| {
+            let message = format!("`{ORDER_KEY}` needs a list of the parameters' names");
+            TemplateError::at(&[ORDER_KEY], message)
+        })?;
 
         let parameters = Parameter::parse_all(&declarations)?;
         if parameters
@@ -123,13 +134,30 @@ impl JobTemplate {
             Ok(())
         })?;
 
-        Ok(Some(Self { parameters, body, uses }))
+        Ok(Some(Self { parameters, order, body, uses }))
     }
 
     /// Returns the declared parameters, by name.
     #[must_use]
     pub fn parameters(&self) -> &BTreeMap<String, Parameter> {
         &self.parameters
+    }
+
+    /// Returns the declared parameters in the author's order.
+    #[must_use]
+    pub fn ordered_parameters(&self) -> Vec<(&String, &Parameter)> {
+        in_order(&self.parameters, &self.order)
+    }
+
+    /// Returns the job's description. Its placeholders stay, since their values may be hidden from its readers.
+    #[must_use]
+    pub fn description(&self) -> String {
+        let shown = |piece| match piece {
+            Piece::Literal(literal) => literal,
+            Piece::Placeholder(name) => format!("{{{{{name}}}}}"),
+        };
+        let written = self.body["description"].as_str().unwrap_or_default();
+        placeholders::split(written).into_iter().map(shown).collect()
     }
 
     /// Checks the patterns, and that the defaults and the saved values fit their declarations.
@@ -401,6 +429,16 @@ impl JobTemplate {
         let is_declared_secret = self.parameters[name].secret == Some(true);
         is_declared_secret || (self.is_secret(name) && value.len() >= PRESUMED_SECRET_BYTES_MIN)
     }
+}
+
+/// Sorts parameters by the place of their names in `order`. Those that it lacks come last, and keep their order.
+pub fn in_order<'a, T>(
+    parameters: impl IntoIterator<Item = (&'a String, T)>,
+    order: &[String],
+) -> Vec<(&'a String, T)> {
+    let mut parameters = Vec::from_iter(parameters);
+    parameters.sort_by_cached_key(|&(name, _)| order.iter().position(|listed| listed == name).unwrap_or(usize::MAX));
+    parameters
 }
 
 /// Refuses a job that is to be saved with a placeholder but without `parameters`, since it would run as it is written.

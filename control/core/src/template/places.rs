@@ -150,7 +150,7 @@ fn place_of_key(parent: Option<&str>, key: &str, reads_code: bool) -> Place {
         (Some("file"), "content") => Place::Content,
         (None, "service" | "package" | "process") => Place::Subject,
         (Some("secrets"), _) => Place::Setting,
-        (_, "name") => Place::Title,
+        (_, "name") | (None, "description") => Place::Title,
         (_, "on") => Place::Hosts,
         _ => Place::Setting,
     }

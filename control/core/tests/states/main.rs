@@ -202,6 +202,7 @@ impl World {
             job,
             key,
             former: job_with_same_key,
+            follows: Vec::new(),
         };
         match self.request(Request::Submit(submission))? {
             Answer::Job(id) => Ok(id),

@@ -33,6 +33,7 @@ fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
         job,
         key: None,
         former: None,
+        follows: Vec::new(),
     };
     let (response, actions) = call_engine(world, Request::Submit(submission));
     response.map(|_| actions)

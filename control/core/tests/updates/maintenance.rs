@@ -97,6 +97,7 @@ impl Server {
             job,
             key: None,
             former: None,
+            follows: Vec::new(),
         };
         self.request_engine(engine::Request::Submit(submission))
     }

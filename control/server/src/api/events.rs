@@ -8,7 +8,6 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use futures_util::stream::try_unfold;
-use hearsay_control::model::event::Event;
 use hearsay_web::{Parameters, Problem};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -16,6 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::AppState;
 use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, admit_stream, streaming_response};
 use crate::service::access::Account;
+use crate::service::history::{HistoryLine, HistoryQuery};
 use crate::service::{App, LIST_LENGTH_MAX, list_limit};
 use crate::store::readers::ReadKind;
 use crate::store::{EventFilter, Store};
@@ -32,7 +32,7 @@ struct EventStream {
     /// Signals that there may be new events.
     changed: watch::Receiver<()>,
     /// The events that have been read but not yet sent.
-    unsent: Vec<Event>,
+    unsent: Vec<HistoryLine>,
     read_at: Instant,
     /// The permit that counts this response against the limit on streams.
     _permit: OwnedSemaphorePermit,
@@ -45,17 +45,17 @@ pub(super) async fn list(
     Parameters(mut filter): Parameters<EventFilter>,
 ) -> Result<Response, Problem> {
     let limit = list_limit(filter.limit);
-    let query = filter.clone();
-    let name = account.name.clone();
+    let query = HistoryQuery::new(&filter, &account.name)?;
+    let data = app.data_folder.clone();
     // The query uses the database connections for lists, and returns only the events that this account may see.
     let unsent = app
-        .read_in(ReadKind::List, move |store| store.events(&query, limit, &name))
+        .read_in(ReadKind::List, move |store| query.read(store, &data, limit))
         .await?;
     if !filter.follow {
         return Ok(Json(unsent).into_response());
     }
 
-    filter.after = Some(unsent.last().map_or(filter.after.unwrap_or(0), |event| event.id));
+    filter.after = Some(unsent.last().map_or(filter.after.unwrap_or(0), |line| line.event.id));
     let mut changed = app.shared.feed.events.subscribe();
     // Read once more at the start, because events may have arrived between the query and the subscription.
     changed.mark_changed();
@@ -105,14 +105,14 @@ impl EventStream {
 
     /// Reads the next events into `unsent`, and moves the filter past them.
     async fn read_events(&mut self) -> Result<(), Problem> {
-        let query = self.filter.clone();
-        let name = self.account.name.clone();
-        let read = move |store: &Store| Ok((store.last_event()?, store.events(&query, LIST_LENGTH_MAX, &name)?));
+        let query = HistoryQuery::new(&self.filter, &self.account.name)?;
+        let data = self.app.data_folder.clone();
+        let read = move |store: &Store| Ok((store.last_event()?, query.read(store, &data, LIST_LENGTH_MAX)?));
         let newest;
         (newest, self.unsent) = self.app.read_in(ReadKind::List, read).await?;
         self.read_at = Instant::now();
 
-        self.filter.after = self.filter.after.max(self.unsent.last().map(|event| event.id));
+        self.filter.after = self.filter.after.max(self.unsent.last().map(|line| line.event.id));
         if self.unsent.len() as u64 == LIST_LENGTH_MAX {
             // The page was full, so more events may be waiting.
             self.changed.mark_changed();

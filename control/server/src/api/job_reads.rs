@@ -12,8 +12,9 @@ use super::AppState;
 use crate::schedules::Schedule;
 use crate::service::access::Account;
 use crate::service::job_search::SearchWords;
-use crate::service::job_view::{JobListRow, JobView};
+use crate::service::job_view::{JobListRow, JobView, combined_state};
 use crate::service::jobs::parse_job_id;
+use crate::service::resolved::LaterSuccesses;
 use crate::service::{App, list_limit};
 use crate::store::readers::ReadKind;
 use crate::store::{self, JobFilter, Store};
@@ -70,11 +71,14 @@ struct JobSearch {
 
 impl JobSearch {
     fn rows(&self, store: &Store) -> store::Result<Vec<JobListRow>> {
+        let mut successes = LaterSuccesses::new(store, &self.app.job_names);
+        let lists_failures = self.filter.state == Some(job::State::Failed) && self.filter.batch.is_none();
         let row = |job: Job| {
             let host = self.filter.host.as_ref();
             let states = host.map(|host| store.task_states(job.id, host)).transpose()?;
             Ok(JobListRow {
                 host_state: states.as_deref().map(combined_state),
+                resolved: lists_failures.then(|| successes.resolve(&job)).transpose()?,
                 origin: store.origin_of_job(job.id)?,
                 job,
             })
@@ -98,7 +102,7 @@ impl JobSearch {
             below = oldest;
 
             for job in store.jobs_among(&candidates, &self.filter)? {
-                if jobs.len() < limit as usize && self.words.match_name(&job.name) && self.may_read(store, job.id)? {
+                if jobs.len() < limit as usize && self.matches(store, &job)? && self.may_read(store, job.id)? {
                     jobs.push(job);
                 }
             }
@@ -127,19 +131,25 @@ impl JobSearch {
         }
     }
 
+    /// Returns whether one of the candidates has the words of the search.
+    fn matches(&self, store: &Store, job: &Job) -> store::Result<bool> {
+        let is_from_index = self.schedules.is_none() && self.filter.batch.is_none();
+        if is_from_index || self.words.match_all([&job.name]) {
+            return Ok(true);
+        }
+
+        // The items of batches write no files, and a grantee must not learn the paths by guessing them.
+        if self.filter.batch.is_some() || !store.sees_job(&self.account.name, job.id)? {
+            return Ok(false);
+        }
+        let paths = store.written_paths(job.id..=job.id)?;
+        Ok(self.words.match_all(paths.values().flatten().chain([&job.name])))
+    }
+
     fn may_read(&self, store: &Store, job: JobId) -> store::Result<bool> {
         let name = &self.account.name;
         Ok(store.sees_job(name, job)? || (self.schedules.is_some() && store.is_grantee_of_job(name, job)?))
     }
-}
-
-/// Combines the states of a host's tasks into one state. It is successful only if all tasks are.
-fn combined_state(states: &[job::State]) -> job::State {
-    use job::State::{Canceled, Failed, Pending, Running, Successful};
-    [Failed, Running, Pending, Canceled]
-        .into_iter()
-        .find(|state| states.contains(state))
-        .unwrap_or(Successful)
 }
 
 /// `GET /api/jobs/{id}`

@@ -62,7 +62,7 @@ pub(super) async fn submit(
     Body(job): Body<NewJob>,
 ) -> Result<Response, Problem> {
     match app
-        .submit_job(account, job, idempotency_key(&headers)?, dry_run)
+        .submit_job(account, job, idempotency_key(&headers)?, Vec::new(), dry_run)
         .await?
     {
         (Answer::Plan(plan), _) => Ok(Json(plan).into_response()),

@@ -306,6 +306,7 @@ async fn scan(
         // A failed search stops only its own host.
         keep_going: true,
         stage: vec![stage],
+        ..NewJob::default()
     };
 
     jobs::submit(state, account, options, headers, Body(job)).await

@@ -1,6 +1,6 @@
 // Finds what needs attention in the responses of the API.
 // A finding has `tone`, `state`, `title` and `link`, and may have `detail`. One about the past has its time as `at`.
-import { describeState, familyOf, isActive, nounOf, titleOf } from './rollout.js'
+import { describeState, familyOf, isActive, isApplied, nounOf, titleOf } from './rollout.js'
 import { pathOf } from './service-parts.js'
 import { cloneText, counted, inOrder, presence } from './texts.js'
 
@@ -52,6 +52,19 @@ const badEnd = (title, link, row) => BAD_ENDS.includes(row?.state) ? [{
   at: isActive(row) ? undefined : row.ended_at,
 }] : []
 
+// Returns whether later updates of the same name have succeeded on all hosts that took part in this one.
+function isMadeUpFor(update, updates) {
+  const later = updates.filter(({ id, name, state }) => id > update.id && name === update.name && state === 'SUCCESSFUL')
+  const updated = new Set(later.flatMap(it => it.hosts).filter(row => row.state === 'updated').map(row => row.host))
+  const isDone = ({ host, state }) => updated.has(host) || state === 'skipped' || state === 'removed'
+  // A later patch may have chosen other packages than those that an incomplete one has left out.
+  return !isActive(update) && !isApplied(update) && later.length > 0 && update.hosts.every(isDone)
+}
+
+// A run that has overlapped the skipped time does not count, since it began before it.
+const hasRunSinceSkip = ({ last_run: run, last_skip: skip }) =>
+  run?.at > skip.at && (run.state === 'SUCCESSFUL' || !run.job)
+
 export const updateTitle = update =>
   `${nounOf(update) === 'patch' ? 'Patch' : 'Update'} ${update.id}: ${titleOf(update)}`
 
@@ -68,10 +81,11 @@ function cause({ reason, tasks = [] }) {
 }
 
 // Jobs of the same name share a finding, so that a schedule's failures do not push the others out of sight.
-// A job that has been retried is left out. If the retry fails too, that is shown in its place.
+// A job is left out if the same work has succeeded since, or if it was retried. A failed retry is shown in its place.
 function failedJobs(data, since) {
   const retried = new Set([...data.jobs.latest, ...data.jobs.failed].map(job => job.retry_of))
-  const jobs = ownJobs(data.jobs.failed, data).filter(job => job.ended_at > since && !retried.has(job.id))
+  const jobs = ownJobs(data.jobs.failed, data)
+    .filter(job => job.ended_at > since && !job.resolved && !retried.has(job.id))
   return groups(jobs, job => job.name || job.id).map(([job, ...earlier]) => failed({
     title: `Job ${job.id}: ${job.name || 'no name'}`,
     link: `#/jobs/${job.id}`,
@@ -110,11 +124,12 @@ export function findings(data, since) {
     }),
     ...failing('Source', '#/jobs', sources),
     ...failing('Webhook', '#/webhooks', webhooks),
-    ...updates.flatMap(update => badEnd(updateTitle(update), `#/${familyOf(update)}/${update.id}`, update)),
+    ...updates.filter(update => !isMadeUpFor(update, updates))
+      .flatMap(update => badEnd(updateTitle(update), `#/${familyOf(update)}/${update.id}`, update)),
     ...failedJobs(data, since),
     ...batches.filter(batch => batch.state === 'FAILED').map(({ id, reason, ended_at }) =>
       failed({ title: `Batch ${id}`, link: `#/batches/${id}`, detail: reason, at: ended_at })),
-    ...schedules.filter(schedule => schedule.last_skip).map(({ name, last_skip: skip }) =>
+    ...schedules.filter(schedule => schedule.last_skip && !hasRunSinceSkip(schedule)).map(({ name, last_skip: skip }) =>
       ({ tone: 'WARNING', state: 'skipped', title: `Schedule ${name}`, link: `#/schedules/${name}`, ...skip })),
   ]
   const past = all.filter(finding => finding.at > since).sort((one, other) => other.at - one.at)

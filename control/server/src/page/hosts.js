@@ -147,7 +147,10 @@ export const Host = {
           <p v-if="!host.connected" class="warning">The host is not connected. The command fails unless the connection returns in time.</p>
           <run-form :host="name"></run-form>
         </section>
-        <section><h2>Last jobs</h2><job-table :jobs="jobs" :host="name"></job-table></section>
+        <section>
+          <h2 class="line">Last jobs <a class="aside" :href="'#/history?host=' + name">What has changed</a></h2>
+          <job-table :jobs="jobs" :host="name"></job-table>
+        </section>
       </div>
       <div>
         <section>

@@ -95,8 +95,8 @@ export const Jobs = {
     </div>
     <sources></sources>
     <p class="line">
-      <input v-model.trim="filter.search" name="search" type="search" placeholder="Find a job by its name"
-        aria-label="Find a job by its name">
+      <input v-model.trim="filter.search" name="search" type="search" placeholder="Find a job by its name or files"
+        aria-label="Find a job by its name or files">
       <button v-for="(text, value) in states" class="second" :aria-pressed="filter.state === value"
         @click="filter.state = value">{{ text }}</button>
     </p>

@@ -51,7 +51,7 @@ const PARTS = {
   batches: { load: () => get('api/batches'), concerns: about(/^batch\./) },
   components: { load: () => get('api/components'), concerns: about(/^(component|update|patch|host)\./) },
   services: { load: () => get('api/services'), concerns: concernsServices },
-  schedules: { load: () => get('api/schedules'), concerns: about(/^schedule\./) },
+  schedules: { load: () => get('api/schedules'), concerns: about(/^(schedule\.|job\.ended)/) },
   pending: { load: () => get('api/patches/pending'), concerns: about(/^(patch\.|job\.ended)/) },
   sources: { load: () => get('api/sources'), concerns: () => false },
   webhooks: { load: forAdmins('api/webhooks'), concerns: about(/^webhook\./) },

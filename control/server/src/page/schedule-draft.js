@@ -186,6 +186,15 @@ function parameterJson(parameter) {
   return json
 }
 
+/**
+ * Returns the names of a job's parameters in its author's order. Those that the order lacks follow alphabetically.
+ * @type {(job: Json) => string[]}
+ */
+function parameterNames({ parameters = {}, parameter_order: order = [] }) {
+  const names = Object.keys(parameters).sort()
+  return [...new Set([...order.filter(name => names.includes(name)), ...names])]
+}
+
 /** @param {Json} saved The export of a schedule. */
 export function scheduleDraft(saved) {
   // A job with parameters may be saved in its short form, which has a command in place of stages.
@@ -201,17 +210,18 @@ export function scheduleDraft(saved) {
     hasStages,
     /** The hosts of work that has no stages. */
     on: [(saved.patch ?? saved.sync ?? saved.job).on ?? []].flat().join(','),
+    description: job.description ?? '',
     keepGoing: job.keep_going === true,
-    parameters: Object.entries(job.parameters ?? {})
-      .map(([name, declaration]) => parameterDraft(name, declaration, values.get(name))),
+    parameters: parameterNames(job).map(name => parameterDraft(name, job.parameters[name], values.get(name))),
     /** @type {StageDraft[]} */
     stages: job.stage?.map(stage => stageDraft(stage)) ?? (hasStages ? [stageDraft()] : []),
   }
 }
 
 /** @type {(draft: ScheduleDraft, saved: Json) => Json} */
-function jobJson({ keepGoing, parameters, stages }, saved) {
+function jobJson({ description, keepGoing, parameters, stages }, saved) {
   const job = copyOf(saved.job)
+  if (description !== (job.description ?? '')) setOrRemove(job, 'description', description)
   if (keepGoing !== (job.keep_going === true)) setOrRemove(job, 'keep_going', keepGoing)
 
   // Without the table `parameters`, `{{{{` would no longer stand for `{{`. So the table stays, even if it is empty.
@@ -219,6 +229,8 @@ function jobJson({ keepGoing, parameters, stages }, saved) {
   if (parameters.length || job.parameters) {
     job.parameters = Object.fromEntries(parameters.map(parameter => [parameter.name, parameterJson(parameter)]))
   }
+  const names = parameters.map(({ name }) => name)
+  if (!isSame(names, parameterNames(job))) job.parameter_order = names
 
   job.stage = stages.map((stage, index) => {
     try {

@@ -60,13 +60,17 @@ export const HostsField = {
 }
 
 export const ParameterFields = {
-  props: { parameter: Object, number: Number, isTimed: Boolean },
-  emits: ['remove'],
+  props: { parameter: Object, number: Number, count: Number, isTimed: Boolean },
+  emits: ['move', 'remove'],
   setup: props => ({ field: name => `parameter-${props.number}-${name}` }),
   template: `
     <fieldset class="card" :aria-label="'Parameter ' + number">
       <p class="line card-title">
         <b>Parameter {{ number }}</b>
+        <button v-if="number > 1" type="button" class="link" :aria-label="'Move parameter ' + number + ' up'"
+          @click="$emit('move', -1)">Up</button>
+        <button v-if="number < count" type="button" class="link" :aria-label="'Move parameter ' + number + ' down'"
+          @click="$emit('move', 1)">Down</button>
         <button type="button" class="link" :aria-label="'Remove parameter ' + number" @click="$emit('remove')">
           Remove</button>
       </p>
@@ -99,7 +103,7 @@ export const ParameterFields = {
         <label v-if="parameter.hasValue || isTimed" class="switch">
           <input v-model="parameter.hasValue" :name="field('has-value')" type="checkbox"> Save a value</label>
       </div>
-      <p v-if="parameter.secret"><small>Pass it to a stage through a variable with a masked text.</small></p>
+      <p v-if="parameter.secret"><small>Pass it to a stage in a variable of the kind "Masked text".</small></p>
       <label v-if="parameter.hasValue">Saved value
         <input v-model="parameter.value" :name="field('value')" :type="parameter.secret ? 'password' : 'text'"
           :placeholder="parameter.isValueWithheld ? 'saved, not shown' : null" autocomplete="new-password">

@@ -26,6 +26,21 @@ async function readSchedule(name) {
 /** The time also reveals a change of a value that the server does not show. */
 const toForm = saved => ({ ...scheduleDraft(saved), savedAt: saved.details && `${moment(saved.details.saved_at)} UTC` })
 
+/** The form's words for the places in a request at which the server finds a mistake. The first that fits counts. */
+const PLACES = /** @type {[RegExp, (...parts: string[]) => string][]} */ ([
+  [/^job\.stage\[(\d+)\]\.exec\.(?:env|secret_env|secrets)\.(.+)/,
+    (index, name) => `Stage ${Number(index) + 1}, variable ${name}`],
+  [/^job\.stage\[(\d+)\]/, index => `Stage ${Number(index) + 1}`],
+  [/^(?:job\.parameters|values)\.([\w-]+)/, name => `Parameter ${name}`],
+  [/^job\.description/, () => 'Description'],
+])
+
+/** @type {(message: string, field?: string) => string} */
+function inTermsOfForm(message, field = '') {
+  const [pattern, describe] = PLACES.find(([pattern]) => pattern.test(field)) ?? []
+  return pattern ? message.replace(field, () => describe(...field.match(pattern).slice(1))) : message
+}
+
 export const ScheduleForm = {
   components: { DraftConflicts, HostsField, ParameterFields, StageFields, TimesFields },
   props: { name: String },
@@ -65,7 +80,8 @@ export const ScheduleForm = {
       }
     })
 
-    const { error, failure, isBusy, act } = attempt()
+    const { error, failure: message, isBusy, act } = attempt()
+    const failure = computed(() => inTermsOfForm(message.value, error.value?.field))
     watch(form, () => { error.value = undefined }, { deep: true })
     const save = () => act(async () => {
       await draft.refuseConflicts()
@@ -80,15 +96,12 @@ export const ScheduleForm = {
       finish(saved.name)
     })
 
-    function moveStage(index, step) {
-      const { stages } = draft.form
-      stages.splice(index + step, 0, ...stages.splice(index, 1))
-    }
+    const move = (rows, index, step) => rows.splice(index + step, 0, ...rows.splice(index, 1))
     const addStage = () => draft.form.stages.push({ ...stageDraft(), on: draft.form.stages.at(-1).on })
     const addParameter = () => draft.form.parameters.push(parameterDraft())
 
     return {
-      draft, form, schedule, resumption, takesOver, failure, isBusy, save, finish, moveStage, addStage, addParameter,
+      draft, form, schedule, resumption, takesOver, failure, isBusy, save, finish, move, addStage, addParameter,
     }
   },
   template: `
@@ -101,17 +114,22 @@ export const ScheduleForm = {
         <input v-model.trim="form.name" name="name" placeholder="restart-service" required></label>
 
       <template v-if="form.hasStages">
+        <label>Description
+          <textarea v-model="form.description" name="description" rows="2" placeholder="optional"></textarea>
+          <small>Whoever runs the job reads this.</small></label>
+
         <h2>Parameters</h2>
         <p v-pre class="quiet">
           Whoever runs the job fills these in. Write <code>{{name}}</code> where a stage needs the value, and
           <code>{{{{name}}</code> for the text <code>{{name}}</code> itself.</p>
         <parameter-fields v-for="(parameter, index) in form.parameters" :key="parameter.key" :parameter="parameter"
-          :number="index + 1" :is-timed="form.timed" @remove="form.parameters.splice(index, 1)"></parameter-fields>
+          :number="index + 1" :count="form.parameters.length" :is-timed="form.timed"
+          @move="move(form.parameters, index, $event)" @remove="form.parameters.splice(index, 1)"></parameter-fields>
         <p><button type="button" class="second" @click="addParameter">Add a parameter</button></p>
 
         <h2>Stages</h2>
         <stage-fields v-for="(stage, index) in form.stages" :key="stage.key" :stage="stage" :number="index + 1"
-          :count="form.stages.length" @move="moveStage(index, $event)"
+          :count="form.stages.length" @move="move(form.stages, index, $event)"
           @remove="form.stages.splice(index, 1)"></stage-fields>
         <p><button type="button" class="second" @click="addStage">Add a stage</button></p>
         <label class="switch"><input v-model="form.keepGoing" name="keep-going" type="checkbox">

@@ -2,18 +2,23 @@
 import { computed, reactive } from './vendor/vue.js'
 import { send } from './api.js'
 import { attempt } from './attempt.js'
+import { Names } from './preview.js'
 import { runLink, schedulePath } from './schedule-parts.js'
 import { clean } from './terminal.js'
+import { counted } from './texts.js'
 
 /**
  * @typedef {{ name: string, description: ?string, default: ?string, choices: ?string[], pattern: ?string,
- *   secret: boolean, required: boolean, fixed: boolean }} Parameter
+ *   secret: boolean, required: boolean, fixed: boolean, chooses_hosts: boolean }} Parameter
  */
 
 export const ScheduleRunForm = {
+  components: { Names },
   props: { schedule: Object, mayOpenRuns: Boolean },
   setup(props) {
     const parameters = computed(() => props.schedule.parameters.filter(parameter => !parameter.fixed))
+    const hostChoosers = computed(() =>
+      parameters.value.filter(it => it.chooses_hosts).map(it => it.name).join(' and '))
     /** The values of the fields that were touched. The server has those of the others, and shows no secret one. */
     const entered = reactive(new Map())
 
@@ -46,7 +51,7 @@ export const ScheduleRunForm = {
     // The explanation names the parameter, and its place in the request means nothing to the reader.
     const refusal = computed(() => failure.value.replace(`${wrongField.value}: `, ''))
 
-    return { parameters, wrongField, outcome, refusal, isBusy, shownValue, enter, run, clean }
+    return { parameters, hostChoosers, wrongField, outcome, refusal, isBusy, shownValue, enter, run, clean, counted }
   },
   template: `
     <form :class="['run', 'start', { panel: parameters.length }]" aria-label="Run" @submit.prevent="run">
@@ -63,6 +68,9 @@ export const ScheduleRunForm = {
         <small v-if="it.description">{{ clean(it.description) }}</small>
         <small v-if="it.pattern">It must match <code>{{ clean(it.pattern) }}</code></small>
       </label>
+      <p v-if="schedule.hosts.length" class="quiet targets">
+        It runs on {{ hostChoosers ? 'up to ' : '' }}{{ counted(schedule.hosts.length, 'host')
+        }}{{ hostChoosers ? ', chosen by ' + hostChoosers : '' }}: <names :hosts="schedule.hosts"></names></p>
       <p v-if="refusal" class="problem" role="alert">{{ clean(refusal) }}</p>
       <p class="line"><button :disabled="isBusy">Run now</button> <span role="status">{{ outcome }}</span></p>
     </form>`,

@@ -91,6 +91,7 @@ export const Schedule = {
       <b>A run would be refused now:</b> {{ explain(schedule.obstacle) }}</p>
     <div v-if="schedule" class="columns schedule">
       <div>
+        <p v-if="schedule.description" class="description">{{ clean(schedule.description) }}</p>
         <schedule-run-form v-if="schedule.may.run" :schedule="schedule" :may-open-runs="mayOpenRuns">
         </schedule-run-form>
         <dl>

@@ -179,6 +179,26 @@ impl SavedWork {
         }
     }
 
+    /// Returns the description of a job, which may be empty.
+    pub(crate) fn description(&self) -> String {
+        match self {
+            Self::Template(saved) => saved.template.description(),
+            Self::Fixed(ScheduledWork::Job(spec)) => spec.description.clone(),
+            Self::Fixed(ScheduledWork::Patch(_) | ScheduledWork::Sync(_)) => String::new(),
+        }
+    }
+
+    /// Returns whether both mean the same work, even if one writes a job as a file does and the other as a request.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        let canonical = |work: &Self| {
+            let WorkFields { job, patch, sync, values } = work.to_fields();
+            let mut json = json!([job, patch, sync, values]);
+            job_file::remove_nulls(&mut json);
+            json
+        };
+        canonical(self) == canonical(other)
+    }
+
     /// Returns the job with parameters and its saved values, or `None` for other work.
     pub(crate) fn template(&self) -> Option<(&JobTemplate, &Values)> {
         match self {

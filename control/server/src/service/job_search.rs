@@ -1,17 +1,19 @@
-//! Finds jobs by parts of their names.
+//! Finds jobs by parts of their names, and of the paths and packages that they write.
 //!
 //! Neither database has an index for that without an extension, and reading every row takes too long. So the server
 //! keeps the names in memory, as long texts that a search scans from the newest to the oldest. A filter lets it skip
 //! most texts that lack a word. The index is filled by the first search and extended by later ones, so submitting a job
 //! costs nothing extra.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::text;
+use hearsay_control::model::update::{SavedUpdate, State};
 use hearsay_web::Problem;
 
+use super::job_effect::changes_of_host;
 use crate::store::{self, Store};
 
 /// The maximum length of a search text, in bytes.
@@ -37,15 +39,26 @@ impl SearchWords {
             let detail = format!("the search for `{start}` has more than {SEARCH_BYTES_MAX} bytes: use fewer words");
             return Err(Problem::new(400, "not valid", detail).at("search"));
         }
-        Ok(Self(search.split_whitespace().map(str::to_lowercase).collect()))
+        Ok(Self::of(search))
+    }
+
+    pub(super) fn of(text: &str) -> Self {
+        Self(text.split_whitespace().map(str::to_lowercase).collect())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(crate) fn match_name(&self, name: &str) -> bool {
-        self.occur_in(&name.to_lowercase())
+    /// Returns whether each word occurs in one of the texts.
+    pub(crate) fn match_all<'a>(&self, texts: impl IntoIterator<Item = &'a String>) -> bool {
+        self.is_empty() || self.occur_in(&search_line(texts))
+    }
+
+    /// Returns whether at least one word occurs in the text.
+    pub(super) fn match_any(&self, text: &str) -> bool {
+        let text = text.to_lowercase();
+        self.0.iter().any(|word| text.contains(word))
     }
 
     fn occur_in(&self, lower_case_text: &str) -> bool {
@@ -53,9 +66,25 @@ impl SearchWords {
     }
 }
 
-/// The names of all jobs that belong to no batch, the oldest first. It may still have jobs that have been deleted.
+/// Joins texts into one line in lower case.
+fn search_line<'a>(texts: impl IntoIterator<Item = &'a String>) -> String {
+    let texts = Vec::from_iter(texts.into_iter().map(String::as_str));
+    texts.join(" ").to_lowercase().replace('\n', " ")
+}
+
+/// The names of all jobs that belong to no batch, with what they write. It may still have jobs that have been deleted.
 #[derive(Default)]
-pub(crate) struct JobNameIndex(Mutex<VecDeque<NameBlock>>);
+pub(crate) struct JobNameIndex(Mutex<IndexedJobs>);
+
+#[derive(Default)]
+struct IndexedJobs {
+    /// The oldest first.
+    blocks: VecDeque<NameBlock>,
+    /// A line for each update. It cannot be in a block, because the hosts report their changes while the job runs.
+    updates: BTreeMap<JobId, String>,
+    /// The number of the update up to which all lines are final.
+    last_final_update: JobId,
+}
 
 /// The names of consecutive jobs. A block is never empty.
 #[derive(Default)]
@@ -67,11 +96,10 @@ struct NameBlock {
 }
 
 impl NameBlock {
-    fn add(&mut self, job: JobId, name: &str) {
-        let line = name.to_lowercase().replace('\n', " ");
+    fn add(&mut self, job: JobId, line: &str) {
         self.jobs.push(job);
-        self.trigrams.add(&line);
-        self.names += &line;
+        self.trigrams.add(line);
+        self.names += line;
         self.names.push('\n');
     }
 }
@@ -115,10 +143,19 @@ impl JobNameIndex {
         below: JobId,
         count: u64,
     ) -> store::Result<Vec<JobId>> {
-        let mut blocks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        update(&mut blocks, store)?;
+        let mut index = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let oldest = store.job_names_after(0, 1)?.first().map_or(JobId::MAX, |&(job, _)| job);
+        refresh_blocks(&mut index.blocks, store, oldest)?;
+        index.refresh_updates(store, oldest)?;
 
-        let found = blocks
+        let updates = index
+            .updates
+            .range(..below)
+            .rev()
+            .filter(|(_, line)| words.occur_in(line));
+        let updates = updates.map(|(&job, _)| job).take(count as usize);
+        let found = index
+            .blocks
             .iter()
             .rev()
             .filter(|block| block.jobs[0] < below)
@@ -127,13 +164,39 @@ impl JobNameIndex {
             .flat_map(|block| block.jobs.iter().rev().zip(block.names.split_terminator('\n').rev()))
             .filter(|&(&job, name)| job < below && words.occur_in(name))
             .map(|(&job, _)| job);
-        Ok(found.take(count as usize).collect())
+        let found = BTreeSet::from_iter(found.take(count as usize).chain(updates));
+        Ok(found.into_iter().rev().take(count as usize).collect())
     }
 }
 
-/// Drops the blocks whose jobs have all expired, and adds the jobs that are new. The name of a job never changes.
-fn update(blocks: &mut VecDeque<NameBlock>, store: &Store) -> store::Result<()> {
-    let oldest = store.job_names_after(0, 1)?.first().map_or(JobId::MAX, |&(job, _)| job);
+impl IndexedJobs {
+    /// Drops the updates before the job `oldest`, and reads those that are new or were still running.
+    fn refresh_updates(&mut self, store: &Store, oldest: JobId) -> store::Result<()> {
+        let mut are_final = true;
+        for id in store.update_numbers_after(self.last_final_update)? {
+            let saved = match store.update(id) {
+                Err(error) if error.is_missing_key() => None,
+                saved => saved?,
+            };
+
+            if let Some((SavedUpdate { update, hosts }, job)) = saved.zip(store.encrypted_job_row(id)?) {
+                let changes = BTreeSet::from_iter(hosts.iter().flat_map(|row| changes_of_host(&update, row)));
+                self.updates
+                    .insert(id, search_line([&job.name].into_iter().chain(&changes)));
+                are_final &= update.state != State::Running;
+            }
+            if are_final {
+                self.last_final_update = id;
+            }
+        }
+
+        self.updates = self.updates.split_off(&oldest);
+        Ok(())
+    }
+}
+
+/// Drops the blocks before the job `oldest`, and adds the jobs that are new. Their names and paths never change.
+fn refresh_blocks(blocks: &mut VecDeque<NameBlock>, store: &Store, oldest: JobId) -> store::Result<()> {
     while blocks.front().is_some_and(|block| block.jobs.last() < Some(&oldest)) {
         blocks.pop_front();
     }
@@ -141,16 +204,20 @@ fn update(blocks: &mut VecDeque<NameBlock>, store: &Store) -> store::Result<()> 
     loop {
         let newest = blocks.back().and_then(|block| block.jobs.last().copied());
         let added = store.job_names_after(newest.unwrap_or(0), NAMES_PER_QUERY)?;
-        if added.is_empty() {
+        let Some((&(first, _), &(last, _))) = added.first().zip(added.last()) else {
             return Ok(());
-        }
+        };
+        let paths = store.written_paths(first..=last)?;
 
         for (job, name) in added {
             if blocks.back().is_none_or(|block| block.jobs.len() == JOBS_PER_BLOCK) {
                 blocks.push_back(NameBlock::default());
             }
             if let Some(block) = blocks.back_mut() {
-                block.add(job, &name);
+                block.add(
+                    job,
+                    &search_line([&name].into_iter().chain(paths.get(&job).into_iter().flatten())),
+                );
             }
         }
     }
@@ -164,7 +231,7 @@ mod tests {
     fn the_filter_passes_every_part_of_a_name_and_stops_other_words() {
         let mut block = NameBlock::default();
         for job in 0..JOBS_PER_BLOCK as JobId {
-            block.add(job, &format!("Größe of Ticket-{job:06}"));
+            block.add(job, &search_line([&format!("Größe of Ticket-{job:06}")]));
         }
 
         let name = "größe of ticket-000317";

@@ -27,8 +27,19 @@ pub(crate) struct JobListRow {
     /// The state of one host's part of the job, if the list is filtered by that host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_state: Option<State>,
+    /// In a list with `state=FAILED`: true if the same work has succeeded since, on all hosts that the job left undone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) resolved: Option<bool>,
     #[serde(flatten)]
     pub(crate) origin: Option<RunOrigin>,
+}
+
+/// Combines the states of a host's tasks into one state. It is successful only if all tasks are.
+pub(crate) fn combined_state(states: &[State]) -> State {
+    [State::Failed, State::Running, State::Pending, State::Canceled]
+        .into_iter()
+        .find(|state| states.contains(state))
+        .unwrap_or(State::Successful)
 }
 
 /// A job with its stages and tasks.

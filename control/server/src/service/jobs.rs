@@ -75,12 +75,13 @@ impl App {
     }
 
     /// Submits a job on behalf of an account, or with `dry_run` returns what the job would do. The returned flag is
-    /// true if the idempotency key `key` already had a job.
+    /// true if the idempotency key `key` already had a job. The job starts only when those in `follows` have ended.
     pub(crate) async fn submit_job(
         self: &Arc<Self>,
         account: Account,
         mut job: NewJob,
         key: Option<&str>,
+        follows: Vec<JobId>,
         dry_run: bool,
     ) -> Result<(Answer, bool), Problem> {
         let key = key.map(|key| (key.to_owned(), secret::hash_request(&job)));
@@ -99,7 +100,13 @@ impl App {
             Request::Plan(job)
         } else {
             // The driver fills in `former`, the job that this key has started before.
-            Request::Submit(Submission { author: account.name, job, key, former: None })
+            Request::Submit(Submission {
+                author: account.name,
+                job,
+                key,
+                former: None,
+                follows,
+            })
         };
         let answer = self.ask_driver(|reply| DriverMessage::Request(request, reply)).await?;
         Ok((answer, earlier.is_some()))

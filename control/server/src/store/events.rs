@@ -15,6 +15,9 @@ use crate::clock::wall_time;
 /// The kind of the event that records a lost host.
 pub(crate) const HOST_LOST: &str = "host.lost";
 
+/// The kinds of the events that the summary of a job replaces.
+pub(crate) const TASK_EVENTS: [&str; 2] = ["task.started", "task.ended"];
+
 /// The query parameters that select events.
 #[derive(Debug, Clone, Default, serde::Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -34,6 +37,12 @@ pub(crate) struct EventFilter {
     #[serde(default, deserialize_with = "time_or_duration")]
     #[cfg_attr(test, schemars(with = "String", example = &"2h"))]
     pub(crate) since: Option<Time>,
+    /// With `host`: only the last `task.started` or `task.ended` of each job, with the job's `summary` on that host.
+    /// `who` then means the account that ran the job.
+    #[serde(default)]
+    pub(crate) summaries: bool,
+    /// With `summaries`: words that all occur in the line, such as a path, in any letter case. At most 256 bytes.
+    pub(crate) search: Option<String>,
     /// Longest list: 1000 at most. Default: 100.
     pub(crate) limit: Option<u64>,
     /// The answer goes on with what happens, one JSON object a line.
@@ -129,8 +138,18 @@ impl Store {
         } else {
             "(?3 IS NULL OR host = ?3)"
         };
+        let is_last_of_job = if filter.summaries {
+            // The concatenation makes the database search the job's events, and not all later ones of the host.
+            let kinds = TASK_EVENTS.join("', '");
+            format!(
+                "(what NOT IN ('{kinds}') OR NOT EXISTS (SELECT 1 FROM event AS later WHERE later.job_id = event.job_id
+                   AND later.id > event.id AND later.host || '' = event.host AND later.what IN ('{kinds}')))"
+            )
+        } else {
+            "TRUE".to_owned()
+        };
         let sql = format!(
-            "SELECT {EVENT_COLUMNS} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host}
+            "SELECT {EVENT_COLUMNS} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} AND {is_last_of_job}
              AND (?4 IS NULL OR who = ?4) AND at >= ?8 AND {} ORDER BY id {order} LIMIT ?5",
             accounts::sees_event("?6")
         );
@@ -153,6 +172,13 @@ impl Store {
             events.reverse();
         }
         Ok(events)
+    }
+
+    /// Returns who has begun the last rollback of an update before the event with this number.
+    pub(crate) fn cause_of_rollback(&self, update: JobId, before: u64) -> Result<Option<String>> {
+        let sql = "SELECT who FROM event WHERE job_id = ?1 AND id < ?2
+                   AND what IN ('update.rolling_back', 'patch.rolling_back') ORDER BY id DESC LIMIT 1";
+        self.query_one(sql, params![sql_int(update), sql_int(before)], |row| row.get(0))
     }
 
     /// Returns the number of the last event.

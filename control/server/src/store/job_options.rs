@@ -2,6 +2,7 @@
 //! A job has a row only if it uses one of them.
 
 use hearsay_control::engine::SavedJob;
+use hearsay_control::model::job::JobId;
 use hearsay_control::model::options::HostOptions;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,8 @@ use super::rows::{sql_int, upsert};
 pub(super) struct StoredOptions {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     keep_going: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    follows: Vec<JobId>,
     /// The stages in order. The list may end before the job's last stage.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stages: Vec<StoredStage>,
@@ -46,9 +49,11 @@ pub(super) fn write(database: &Database, saved: &SavedJob) -> Result<()> {
     });
     let options = StoredOptions {
         keep_going: saved.keep_going,
+        follows: saved.job.follows.clone(),
         stages: stages.collect(),
     };
-    if !options.keep_going && options.stages.iter().all(|stage| *stage == StoredStage::default()) {
+    let has_plain_stages = options.stages.iter().all(|stage| *stage == StoredStage::default());
+    if !options.keep_going && options.follows.is_empty() && has_plain_stages {
         return Ok(());
     }
 
@@ -60,9 +65,10 @@ pub(super) fn write(database: &Database, saved: &SavedJob) -> Result<()> {
 pub(super) fn read_into(database: &Database, saved: &mut SavedJob) -> Result<()> {
     let sql = "SELECT options FROM job_options WHERE job_id = ?1";
     let row = database.query_one(sql, params![sql_int(saved.job.id)], |row| database.decrypt_json(row, 0))?;
-    let StoredOptions { keep_going, stages } = row.unwrap_or_default();
+    let StoredOptions { keep_going, follows, stages } = row.unwrap_or_default();
 
     saved.keep_going = keep_going;
+    saved.job.follows = follows;
     for (stage, stored) in saved.stages.iter_mut().zip(stages) {
         stage.name = stored.name;
         stage.parallel_percent = stored.parallel_percent;

@@ -1,5 +1,8 @@
 //! Reads jobs from the control server's database.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
 use hearsay_control::engine::{Former, Problem, Refusal, SavedJob};
 use hearsay_control::model::action::Action;
 use hearsay_control::model::batch::BatchId;
@@ -28,7 +31,8 @@ pub(crate) struct JobFilter {
     pub(crate) author: Option<String>,
     /// Only the jobs of this batch's items. Without it the jobs of all batches are left out.
     pub(crate) batch: Option<BatchId>,
-    /// Words that all occur in the job's name, in any letter case. At most 256 bytes.
+    /// Words that all occur in the job's name, or in the paths and packages that it writes, in any letter case. At most
+    /// 256 bytes.
     pub(crate) search: Option<String>,
     /// Only the runs of the schedule with this name, and their retries.
     pub(crate) schedule: Option<String>,
@@ -90,14 +94,19 @@ impl Store {
 
     /// Returns a job without its stages. An erased job keeps a row with `is_removed` set, and counts as missing.
     pub(crate) fn job_row(&self, id: JobId) -> Result<Option<Job>> {
-        let sql = format!("SELECT {JOB_COLUMNS} FROM job WHERE id = ?1 AND is_removed = 0");
-        let Some(job) = self.query_one(&sql, params![sql_int(id)], rows::read_job)? else {
+        let Some(job) = self.encrypted_job_row(id)? else {
             return Ok(None);
         };
         Ok(Some(Job {
             request_hash: job.request_hash.map(|hash| self.0.decrypt_hash(hash)).transpose()?,
             ..job
         }))
+    }
+
+    /// Like [`Self::job_row`], but leaves the hash of the request encrypted, and so needs no key.
+    pub(crate) fn encrypted_job_row(&self, id: JobId) -> Result<Option<Job>> {
+        let sql = format!("SELECT {JOB_COLUMNS} FROM job WHERE id = ?1 AND is_removed = 0");
+        self.query_one(&sql, params![sql_int(id)], rows::read_job)
     }
 
     /// Returns the action of a job's first stage, or `None` if there is no such stage or its encryption key is missing.
@@ -121,6 +130,42 @@ impl Store {
     pub(crate) fn task_states(&self, job: JobId, host: &str) -> Result<Vec<State>> {
         let sql = "SELECT state FROM task WHERE host = ?1 AND job_id = ?2";
         self.query_all(sql, params![host, sql_int(job)], |row| rows::read_name(row, 0))
+    }
+
+    /// Returns a host's tasks in a job with their actions, in order. An action whose key is missing is `None`.
+    pub(crate) fn tasks_on_host(&self, job: JobId, host: &str) -> Result<Vec<(Task, Option<Action>)>> {
+        let sql = format!(
+            "SELECT {TASK_COLUMNS}, (SELECT action FROM stage WHERE stage.job_id = task.job_id AND number = task.stage)
+             FROM task WHERE host = ?1 AND job_id = ?2 ORDER BY task.stage"
+        );
+        let action_column = TASK_COLUMNS.split(',').count();
+        self.query_all(&sql, params![host, sql_int(job)], |row| {
+            Ok((
+                rows::read_task(row)?,
+                self.0.decrypt_json_if_readable(row, action_column)?,
+            ))
+        })
+    }
+
+    /// Returns the paths of the files and folders that each of these jobs writes, if it writes any and belongs to no
+    /// batch.
+    pub(crate) fn written_paths(&self, jobs: RangeInclusive<JobId>) -> Result<BTreeMap<JobId, Vec<String>>> {
+        // The step `put` is stored as a command.
+        let sql = "SELECT id, action FROM job JOIN stage ON job_id = id WHERE id BETWEEN ?1 AND ?2 AND batch_id IS NULL
+                   AND (kind = 'file' OR action LIKE '%\"step\",\"put\"%')";
+        let stages = self.query_all(sql, params![sql_int(*jobs.start()), sql_int(*jobs.end())], |row| {
+            let action: Option<Action> = self.0.decrypt_json_if_readable(row, 1)?;
+            Ok((
+                read_u64(row, 0)?,
+                action.and_then(|action| Some(action.file()?.to.clone())),
+            ))
+        })?;
+
+        let mut paths = BTreeMap::<_, Vec<_>>::new();
+        for (job, path) in stages {
+            paths.entry(job).or_default().extend(path);
+        }
+        Ok(paths)
     }
 
     /// Returns the hosts on which a task of the job has this state, sorted by name.

@@ -37,7 +37,7 @@ use hearsay_control::model::time::{Now, Time};
 
 use database::{Database, SqlRow, SqlValue, params};
 pub(crate) use database::{DatabaseLocation, Result, StoreError};
-pub(crate) use events::{BatchEnding, EventFilter, HOST_LOST, JobEnding};
+pub(crate) use events::{BatchEnding, EventFilter, HOST_LOST, JobEnding, TASK_EVENTS};
 pub(crate) use jobs::{JobFilter, unknown_job};
 use rows::{HOST_COLUMNS, read_optional_u64, read_u64, sql_int};
 
@@ -437,6 +437,7 @@ mod tests {
             job,
             key: None,
             former: None,
+            follows: Vec::new(),
         };
         fleet.handle_input(now, Input::Request { id: 1, request: Request::Submit(submission) });
         fleet.handle_input(now, Input::Timeout);

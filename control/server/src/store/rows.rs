@@ -263,6 +263,8 @@ pub(super) fn read_job(row: &SqlRow) -> Result<Job> {
         request_key: row.get(5)?,
         request_hash: row.get(6)?,
         exclusive: read_u64(row, 7)? != 0,
+        // The table `job_options` has them.
+        follows: Vec::new(),
         retry_of: read_optional_u64(row, 8)?,
         created_at: Time(read_u64(row, 9)?),
         started_at: read_optional_time(row, 10)?,

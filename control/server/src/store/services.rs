@@ -130,6 +130,15 @@ impl Store {
         )
     }
 
+    /// Returns whether an operation of a service has succeeded after this job.
+    pub(crate) fn has_later_successful_operation(&self, cluster: &str, name: &str, job: JobId) -> Result<bool> {
+        let sql = "SELECT job.id FROM service_operation AS operation JOIN job ON job.id = operation.id
+                   WHERE cluster = ?1 AND operation.name = ?2 AND operation.id > ?3 AND state = 'SUCCESSFUL' LIMIT 1";
+        Ok(self
+            .query_one(sql, params![cluster, name, sql_int(job)], |_| Ok(()))?
+            .is_some())
+    }
+
     /// Returns the operations that have not ended, the oldest first.
     pub(super) fn open_operations(&self) -> Result<Vec<Operation>> {
         let sql = "SELECT content FROM service_operation WHERE ended_at IS NULL ORDER BY id";

@@ -11,7 +11,7 @@ use hearsay_control::model::job::JobId;
 use hearsay_control::model::patch;
 use hearsay_control::model::step::Step;
 use hearsay_control::model::time::Time;
-use hearsay_control::model::update::{SavedUpdate, State, Update};
+use hearsay_control::model::update::{SavedUpdate, State, Update, UpdateHost};
 
 use super::accounts::{cluster_of_host, sees_all, sees_host};
 use super::database::{Database, Result, SqlRow, StoreError, params};
@@ -125,6 +125,18 @@ impl Store {
 
         saved.hosts.sort_by(|a, b| a.host.cmp(&b.host));
         Ok(Some(saved))
+    }
+
+    /// Returns one host's row of an update.
+    pub(crate) fn host_of_update(&self, id: JobId, host: &str) -> Result<Option<UpdateHost>> {
+        let sql = "SELECT content FROM rollout_host WHERE rollout_id = ?1 AND host = ?2";
+        self.query_one(sql, params![sql_int(id), host], |row| read_json(row, 0))
+    }
+
+    /// Returns the numbers of the updates and patches after this one, the oldest first.
+    pub(crate) fn update_numbers_after(&self, id: JobId) -> Result<Vec<JobId>> {
+        let sql = "SELECT id FROM rollout WHERE id > ?1 ORDER BY id";
+        self.query_all(sql, params![sql_int(id)], |row| read_u64(row, 0))
     }
 
     /// Returns the update that a job installs, restores or reboots for, or `None` for any other job. The first step

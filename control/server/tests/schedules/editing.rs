@@ -93,6 +93,12 @@ async fn whoever_changes_the_work_owns_it_and_only_an_admin_assigns_another() {
     )
     .await;
     let mut same_hosts = json!({ "job": job("all") });
+    let identical = send(admin, edit, &same_hosts, 200).await;
+    assert_eq!(
+        json!([identical["changed"], identical["owner"]]),
+        json!([false, "olga"])
+    );
+    same_hosts["job"]["keep_going"] = true.into();
     assert_refused(admin, edit, &same_hosts, 409, "also reach db").await;
     same_hosts["on"] = "all,&cluster=web".into();
     send(admin, edit, &same_hosts, 200).await;

@@ -215,6 +215,9 @@ async fn the_history_names_the_grantee_and_its_values() {
 
     let listed = desk.get("/api/jobs?schedule=restart").await;
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["id"]), (1, &json!(3)));
+    let by_path = "/api/jobs?schedule=restart&search=hidden-path";
+    assert_eq!(desk.get(by_path).await, json!([]));
+    assert_eq!(world.admin.get(by_path).await[0]["id"], 3);
     assert_refused(
         &desk,
         "GET /api/jobs?schedule=hidden-other",

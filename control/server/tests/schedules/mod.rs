@@ -7,6 +7,7 @@ mod grants;
 mod parameters;
 mod retries;
 mod searching;
+mod turns;
 
 use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
@@ -277,14 +278,6 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
         run_with_key().await,
         json!({ "kind": "job", "job": 1, "replayed": true })
     );
-    assert_refused(
-        admin,
-        "POST /api/schedules/a/run",
-        NO_BODY,
-        409,
-        "job 1 of an earlier run has not ended",
-    )
-    .await;
 
     send(
         admin,
@@ -492,10 +485,10 @@ async fn a_retry_is_a_run_of_its_schedule() {
     send(admin, "POST /api/jobs/2/retry", NO_BODY, 202).await;
     assert_refused(
         admin,
-        "POST /api/schedules/a/run",
+        "POST /api/jobs/1/retry",
         NO_BODY,
         409,
-        "job 3 of an earlier run has not ended",
+        "job 3 of the same schedule has not ended",
     )
     .await;
     assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 3);

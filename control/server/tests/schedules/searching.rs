@@ -120,3 +120,57 @@ async fn schedules_come_in_pages_of_those_that_the_account_may_see() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_summary_needs_the_right_to_view_its_whole_job() {
+    let world = TwoClusterServer::new().await;
+    let vera = world.add_account("vera", json!({ "web": "viewer" })).await;
+    for (name, on) in [("only here", "h1"), ("everywhere", "all")] {
+        let mut job = job(on);
+        job["name"] = name.into();
+        let id = send(&world.admin, "POST /api/jobs", &job, 202).await["id"]
+            .as_u64()
+            .unwrap();
+        world.admin.until_ended(id).await;
+    }
+
+    let history = "/api/events?host=h1&summaries=true";
+    assert_eq!(
+        column(&world.admin, &format!("{history}&search=HERE"), "job").await,
+        json!([1, 2])
+    );
+    assert_eq!(
+        column(&world.admin, &format!("{history}&search=here&limit=1"), "job").await,
+        json!([2])
+    );
+    assert_eq!(
+        column(&vera, &format!("{history}&search=here"), "job").await,
+        json!([1])
+    );
+    assert!(!vera.get(history).await.to_string().contains("everywhere"));
+
+    assert!(
+        !world
+            .admin
+            .get("/api/events?host=h1")
+            .await
+            .to_string()
+            .contains("summary")
+    );
+    assert_refused(
+        &vera,
+        "GET /api/events?summaries=true",
+        NO_BODY,
+        400,
+        "`host`, which is missing",
+    )
+    .await;
+    assert_refused(
+        &vera,
+        "GET /api/events?search=x",
+        NO_BODY,
+        400,
+        "`summaries`, which is missing",
+    )
+    .await;
+}

@@ -6,7 +6,8 @@ use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hearsay_control::model::job::JobId;
+use hearsay_base::log_lines;
+use hearsay_control::model::job::{JobId, State};
 use serde_json::Value;
 
 use super::progress::JobProgress;
@@ -123,7 +124,8 @@ impl OutcomeCollector {
     }
 }
 
-/// Returns a job as the API shows it, with `output` in each task. `progress` learns of missing output.
+/// Returns a job as the API shows it, with `output` in each task, and `changed` in those that have copied a file.
+/// `progress` learns of missing output.
 pub(in crate::admin) async fn job_with_output(
     client: &Client,
     id: JobId,
@@ -153,12 +155,17 @@ pub(in crate::admin) async fn job_with_output(
             let Ok(index) = outcomes.binary_search_by(|outcome| outcome.task.host.as_str().cmp(host)) else {
                 continue;
             };
-            let TaskOutcome { output, missing_bytes: missing, .. } = &outcomes[index];
+            let TaskOutcome { task: row, output, missing_bytes: missing } = &outcomes[index];
             if *missing > 0 {
                 progress.note_gap(host);
             }
             task["output"] = String::from_utf8_lossy(output).into();
             task["output_missing_bytes"] = (*missing).into();
+            if let Some(file) = stage.action.file() {
+                let is_told = row.state == State::Successful && *missing == 0;
+                let changed = log_lines::has_copy_changed(&String::from_utf8_lossy(output), file.dry_run);
+                task["changed"] = changed.filter(|_| is_told).into();
+            }
             if str::from_utf8(output).is_err() {
                 task["output_base64"] = STANDARD.encode(output).into();
             }

@@ -74,6 +74,8 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(NewJob, LocalFiles
 struct JobFile {
     /// The file as JSON, with its placeholders and its names of local files.
     written: Value,
+    /// The names of its parameters, in the order of the file.
+    parameter_order: Vec<String>,
     spec: NewJob,
     local_files: LocalFiles,
 }
@@ -106,7 +108,12 @@ fn read_for(purpose: Purpose, path: &Path, values: &Values) -> Result<JobFile, E
         local_files.add(number, &from, file, preserves_modes, options)?;
     }
 
-    Ok(JobFile { written, spec, local_files })
+    Ok(JobFile {
+        written,
+        parameter_order: parameters::names_in_order(&text),
+        spec,
+        local_files,
+    })
 }
 
 /// Parses a job file. Returns the file as JSON, the job, and each stage's options for copying a local folder. Paths in

@@ -34,6 +34,15 @@ pub(in crate::admin) fn parse_values(pairs: &[String]) -> Result<Values, Error> 
     pairs.iter().map(parse).collect()
 }
 
+/// Returns the names of the parameters that a job file declares, from its top to its bottom.
+pub(super) fn names_in_order(text: &str) -> Vec<String> {
+    let document = DeTable::parse(text).map_or_default(Spanned::into_inner);
+    let declarations = document.get("parameters").and_then(|value| value.get_ref().as_table());
+    let mut names = Vec::from_iter(declarations.into_iter().flat_map(DeTable::keys));
+    names.sort_by_key(|name| name.span().start);
+    names.iter().map(|name| name.get_ref().to_string()).collect()
+}
+
 /// Turns the integers in the table `parameters` into text. In JSON, one such as `0o640` would become decimal.
 pub(super) fn keep_spelling_of_numbers(document: &mut DeTable<'_>) {
     fn convert(value: &mut Spanned<DeValue<'_>>) {

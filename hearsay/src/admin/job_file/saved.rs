@@ -93,7 +93,7 @@ impl SavedJobFile {
 
     /// Returns the job for the server, and the values of the parameters that it still declares.
     pub(in crate::admin) fn job_and_values(&self) -> Result<(Value, Values), Error> {
-        let JobFile { written, spec, .. } = &self.file;
+        let JobFile { written, parameter_order, spec, .. } = &self.file;
         let has_parameters = written.get("parameters").is_some();
         if !has_parameters && withheld::markers(written).is_empty() {
             return Ok((template::protect_braces(json!(spec)), Values::new()));
@@ -104,6 +104,11 @@ impl SavedJobFile {
         let mut job = JobTemplate::without_parameters(written, &local);
         let mut values = self.values.clone();
         values.retain(|name, _| !local.contains_key(name));
+
+        let order = Vec::from_iter(parameter_order.iter().filter(|name| !local.contains_key(*name)));
+        if !order.is_sorted() {
+            job[template::ORDER_KEY] = json!(order);
+        }
 
         let literal = |value: &Value| match value {
             Value::String(text) if has_parameters => template::escape(text).into(),

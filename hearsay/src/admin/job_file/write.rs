@@ -1,19 +1,21 @@
 //! Writes the JSON of a job as a job file, in the layout that people use: the job's own keys, then `[parameters]`, and
 //! then one `[[stage]]` after another, with dotted keys such as `exec.shell`.
 
-use hearsay_control::template::{job_file, withheld};
+use hearsay_control::template::{self, job_file, withheld};
 use serde_json::{Map, Value};
 
 use crate::error::Error;
 
 /// The keys that come first in their table, in this order. All others follow in the order of the alphabet.
-const LEADING_KEYS: [&str; 6] = ["name", "on", "command", "shell", "script", "to"];
+const LEADING_KEYS: [&str; 7] = ["name", "description", "on", "command", "shell", "script", "to"];
 
 /// Returns the text of the job file.
 pub(in crate::admin) fn to_toml(mut job: Value) -> Result<String, Error> {
     job_file::remove_nulls(&mut job);
     let mut keys = job.as_object().cloned().unwrap_or_default();
     let parameters = keys.remove("parameters");
+    let order = keys.remove(template::ORDER_KEY).unwrap_or_default();
+    let order: Vec<String> = serde_json::from_value(order).unwrap_or_default();
     let stages = keys.remove("stage");
 
     let mut lines = Vec::new();
@@ -21,7 +23,7 @@ pub(in crate::admin) fn to_toml(mut job: Value) -> Result<String, Error> {
 
     if let Some(Value::Object(parameters)) = parameters {
         lines.push("\n[parameters]".to_owned());
-        for (name, declaration) in &parameters {
+        for (name, declaration) in template::in_order(&parameters, &order) {
             lines.push(format!("{} = {}", toml_key(name), toml_value(declaration)?));
         }
     }

@@ -10,6 +10,7 @@ use hearsay_control::model::duration;
 use hearsay_control::template::{Values, withheld};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use similar::TextDiff;
 
 use super::{schedule_path, show};
 use crate::admin::job_file::saved::SavedJobFile;
@@ -74,11 +75,11 @@ pub(crate) struct ScheduleEditArguments {
     no_param: Vec<String>,
     /// Its new job, such as an edited export. Values that the export has withheld are kept. You become the owner.
     ///
-    /// The saved values of the parameters that it still declares stay, and override its defaults. A parameter in the
-    /// name of a local file needs its --param again.
+    /// An identical job changes nothing, not even the owner. The saved values of the parameters that it still declares
+    /// stay, and override its defaults. A parameter in the name of a local file needs its --param again.
     #[arg(long, value_name = "FILE")]
     job: Option<PathBuf>,
-    /// Check the change and print the next runs, but do not save it.
+    /// Check the change, and print the next runs and how the job would differ, but do not save it.
     #[arg(long)]
     dry_run: bool,
 }
@@ -96,17 +97,40 @@ struct Export {
     values: BTreeMap<String, Value>,
 }
 
+/// What the response to an edit has beside the schedule.
+#[derive(Deserialize)]
+#[serde(default)]
+struct EditResult {
+    changed: bool,
+    export: EditedWork,
+}
+
+#[derive(Default, Deserialize)]
+struct EditedWork {
+    /// It is `None` for a patch or a sync.
+    job: Option<Value>,
+}
+
+impl Default for EditResult {
+    /// A server that does not compare has saved the edit.
+    fn default() -> Self {
+        Self { changed: true, export: EditedWork::default() }
+    }
+}
+
 impl ScheduleEditArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let path = schedule_path(&self.name)?;
         let mut values = parse_values(&self.param)?;
         let mut body = self.plain_changes()?;
 
+        let mut old_job = None;
         if let Some(file) = &self.job {
-            let mut file = self.read_job(client, file, values.clone()).await?;
-            if !self.dry_run {
-                file.upload(client).await?;
-            }
+            let export: Export = client.get_json(&format!("{path}/export")).await?;
+            let mut file = self.read_job(&export, file, values.clone())?;
+            old_job = export.job;
+            // A dry run uploads too, because a large file is a part of the job only by its artifact.
+            file.upload(client).await?;
             file.print_warnings();
 
             let (job, declared_values) = file.job_and_values()?;
@@ -120,6 +144,13 @@ impl ScheduleEditArguments {
 
         let path = format!("{path}?dry_run={}", self.dry_run);
         let response = client.send("PATCH", &path, &body.to_string()).await?;
+        let EditResult { changed, export } = parse(&response)?;
+        if !changed && !json {
+            return output::print(format_args!("schedule {} is unchanged", self.name));
+        }
+        if let Some((old, new)) = old_job.zip(export.job).filter(|_| self.dry_run && !json) {
+            print_difference(old, new)?;
+        }
         show::print_saved(&response, self.dry_run, json)?;
 
         let changes_work =
@@ -145,18 +176,13 @@ impl ScheduleEditArguments {
         Ok(body)
     }
 
-    /// Reads the new job file. The schedule's saved values still apply to it, so they are fetched first.
-    async fn read_job(&self, client: &Client, file: &Path, values: Values) -> Result<SavedJobFile, Error> {
-        let export: Export = client.get_json(&(schedule_path(&self.name)? + "/export")).await?;
-        let saved_names = Vec::from_iter(export.values.keys().cloned());
-        let kept = export
-            .values
-            .into_iter()
-            .filter(|(name, _)| !self.no_param.contains(name));
-        let kept = kept.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
+    /// Reads the new job file. The schedule's saved values in `export` still apply to it.
+    fn read_job(&self, export: &Export, file: &Path, values: Values) -> Result<SavedJobFile, Error> {
+        let kept = export.values.iter().filter(|(name, _)| !self.no_param.contains(name));
+        let kept = kept.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
         let file = SavedJobFile::read_replacement(file, kept.collect(), values)?;
 
-        for name in saved_names.iter().filter(|name| !file.declares(name)) {
+        for name in export.values.keys().filter(|name| !file.declares(name)) {
             output::warn(format_args!(
                 "warning: the new job has no parameter {name}, so its saved value is dropped"
             ));
@@ -164,7 +190,7 @@ impl ScheduleEditArguments {
 
         // Release 0.1.3 has inserted the values of --param into the job, so the server cannot keep them.
         let defaults = file.parameters_with_default();
-        if !defaults.is_empty() && export.job.is_some_and(|job| job.get("parameters").is_none()) {
+        if !defaults.is_empty() && export.job.as_ref().is_some_and(|job| job.get("parameters").is_none()) {
             output::warn(format_args!(
                 "warning: these parameters take their defaults: {}. If {} was saved with --param, repeat that",
                 defaults.join(", "),
@@ -173,6 +199,14 @@ impl ScheduleEditArguments {
         }
         Ok(file)
     }
+}
+
+/// Prints the lines in which the files of two exported jobs differ, if there are any.
+fn print_difference(old: Value, new: Value) -> Result<(), Error> {
+    let (old, new) = (write::to_toml(old)? + "\n", write::to_toml(new)? + "\n");
+    let diff = TextDiff::from_lines(&old, &new);
+    let diff = diff.unified_diff().header("saved", "new").to_string();
+    diff.lines().try_for_each(|line| output::print(output::escape(line)))
 }
 
 #[derive(Debug, clap::Args)]

@@ -62,7 +62,8 @@ pub(crate) enum ScheduleCommand {
     },
     /// Start a run now, and follow it to its end. Ctrl-C cancels it.
     ///
-    /// A paused schedule can be run too, but none whose last run is still open.
+    /// A paused schedule can be run too. A job waits its turn behind earlier runs, of which 20 may be open. A patch or
+    /// a sync is refused until its last run has ended.
     Run(ScheduleRunArguments),
     /// Pass over the due times until `resume`. A run that has started continues.
     Pause {

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::admin::job_show::print_stage;
+use crate::admin::update::show::abbreviate_hosts;
 use crate::admin::view::shell_quote;
 use crate::client::parse;
 use crate::error::Error;
@@ -37,6 +38,11 @@ struct Schedule {
     patch: Option<Map<String, Value>>,
     #[serde(default)]
     events: Vec<Event>,
+    #[serde(default)]
+    description: String,
+    /// The hosts on which a run could work now.
+    #[serde(default)]
+    hosts: Vec<String>,
     #[serde(default)]
     parameters: Vec<Parameter>,
     /// The accounts that may run the schedule without a role.
@@ -259,6 +265,12 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
 
     let schedule: Schedule = parse(text)?;
     schedule.print_summary(DUE_TIMES_SHOWN)?;
+    for (index, line) in schedule.description.lines().enumerate() {
+        print_field(if index == 0 { "about" } else { "" }, line)?;
+    }
+    if !schedule.hosts.is_empty() {
+        print_field("hosts", &abbreviate_hosts(&schedule.hosts))?;
+    }
     print_field("last", &schedule.last_run_label())?;
     if let Some(obstacle) = &schedule.obstacle {
         print_field("broken", obstacle)?;

@@ -296,6 +296,28 @@ fn a_service_from_its_addition_to_its_removal() {
 }
 
 #[test]
+fn the_history_tells_which_operations_have_changed_a_member() {
+    let cluster = ServiceCluster::with_service();
+    for verb in ["start", "stop", "stop", "start"] {
+        cluster.run_operation(&[verb, "q"], 0, &format!("{verb} q SUCCESSFUL"));
+    }
+    let expected = [
+        "admin  job 1  service add q  SUCCESSFUL, changed  q node: started",
+        "admin  job 2  service start q  SUCCESSFUL, unchanged",
+        "admin  job 3  service stop q  SUCCESSFUL, changed  q node: stopped",
+        "admin  job 4  service stop q  SUCCESSFUL, unchanged",
+        "admin  job 5  service start q  SUCCESSFUL, changed  q node: started",
+    ];
+    assert_eq!(crate::history::job_lines(&cluster.0, "h1", &[]), expected);
+
+    let failed_jobs = || cluster.0.run_ok(&["job", "ls", "--state", "failed", "--json"]);
+    cluster.run_operation(&["set", "q", "word=fatal on h3"], 1, "set q ROLLED_BACK");
+    assert!(failed_jobs().contains(r#""resolved":false"#));
+    cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
+    assert!(failed_jobs().contains(r#""resolved":true"#));
+}
+
+#[test]
 fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
     let cluster = ServiceCluster::with_service();
     let line = "set q ROLLED_BACK (job 2): h3: not healthy: run.sh exited with code 3: cannot bear it";

@@ -124,3 +124,36 @@ fn a_rollback_says_that_a_removed_host_keeps_the_release() {
     }
     assert_eq!(fleet.versions(), "1 2");
 }
+
+#[test]
+fn the_history_tells_which_updates_have_changed_a_host() {
+    let fleet = Fleet::with_hosts(1);
+    let update = |release| {
+        fleet
+            .demo
+            .run(&fleet.update_arguments(release, &["--every", "1s"]))
+            .code
+    };
+    let failed_jobs = || fleet.demo.run_ok(&["job", "ls", "--state", "failed", "--json"]);
+    fleet.demo.0.write("h1.fails-2", "");
+
+    assert_eq!(["web=1", "web=2"].map(update), [Some(0), Some(1)]);
+    assert!(failed_jobs().contains(r#""resolved":false"#));
+    assert_eq!(update("web=3"), Some(0));
+    assert!(failed_jobs().contains(r#""resolved":true"#));
+    fleet.demo.run_ok(&["update", "rollback", "5"]);
+
+    let lines = crate::history::job_lines(&fleet.demo, "h1", &[]);
+    let expected = [
+        "admin  job 1  update web 1  SUCCESSFUL, changed",
+        "admin  job 2  update web 1  SUCCESSFUL, unchanged",
+        "admin  job 3  update web 2  FAILED",
+        "server  job 4  roll back web 2 (update 3)  SUCCESSFUL, changed",
+        "admin  job 5  update web 3  SUCCESSFUL, changed",
+        "admin  job 6  roll back web 3 (update 5)  SUCCESSFUL, changed",
+    ];
+    assert!(
+        lines.iter().map(|line| line.split(':').next().unwrap()).eq(expected),
+        "{lines:#?}"
+    );
+}

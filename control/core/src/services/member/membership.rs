@@ -129,7 +129,7 @@ impl<S: Site> ActiveMember<'_, S> {
             self.run_optional_script(Script::Reload, &release)?;
         }
 
-        self.site.say("has the new members");
+        self.site.say(super::log_lines::RELOADED);
         self.adopt(release)
     }
 

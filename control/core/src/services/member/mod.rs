@@ -5,12 +5,14 @@
 //! the stack's `safe.sh` has confirmed that the service can spare it. The [`Record`] names the release to roll back to
 //! before anything stops.
 
+mod log_lines;
 mod membership;
 mod record;
 mod rolling;
 mod site;
 mod storage;
 
+pub use log_lines::change_in_log_line;
 pub use record::{Bundle, FORMAT, Record, Release, ReleaseChange, Rendered, Verdict};
 pub use site::Site;
 
@@ -243,10 +245,15 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     fn stop(&mut self) -> Result<()> {
+        let was_started = self.record.is_started;
         self.site.stop()?;
         self.update_record(|record| record.is_started = false)?;
         self.record_new_data()?;
-        self.site.say("stopped");
+        self.site.say(if was_started {
+            log_lines::STOPPED
+        } else {
+            "stopped already"
+        });
         Ok(())
     }
 
@@ -264,7 +271,7 @@ impl<S: Site> ActiveMember<'_, S> {
         })?;
 
         self.site
-            .say(&format!("starting with settings version {}", release.settings_version));
+            .say(&format!("{} {}", log_lines::STARTING, release.settings_version));
         self.site
             .start(release)
             .inspect_err(|reason| self.save_verdict(Err(reason)))

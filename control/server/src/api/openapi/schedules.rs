@@ -8,7 +8,7 @@ use crate::api::schedules::RunOptions;
 use crate::api::schedules::edit::{ExportQuery, ScheduleExport};
 use crate::api::schedules::lists::{PastRun, RunListQuery, ScheduleListQuery};
 use crate::api::schedules::save::{NewSchedule, SaveScheduleQuery};
-use crate::service::schedules::edit::ScheduleEdit;
+use crate::service::schedules::edit::{EditedSchedule, ScheduleEdit};
 use crate::service::schedules::runs::StartedRun;
 use crate::service::schedules::view::{ScheduleDetails, ScheduleView};
 
@@ -62,12 +62,13 @@ fn describe_schedules(api: &mut Api) {
     )
     .with(
         "description",
-        "409 if the same choice of hosts would reach further hosts with the rights of a new owner.",
+        "An edit that changes nothing is not saved. 409 if the same choice of hosts would reach further hosts with the \
+         rights of a new owner.",
     )
     .segment::<Segment>("name", "Name of the schedule")
     .query::<DryRunQuery>()
     .body::<ScheduleEdit>()
-    .returns::<ScheduleDetails>(200, "The schedule")
+    .returns::<EditedSchedule>(200, "The schedule")
     .fails(COMMON_FAILURES)
     .fails(&["NotFound", "Conflict", "TooLong"]);
 
@@ -106,8 +107,9 @@ fn describe_runs(api: &mut Api) {
     )
     .with(
         "description",
-        "409 while the last run is open, if the `Idempotency-Key` was used with other values, or if the owner was \
-         removed. The work can also be refused as on its own route, such as for a missing secret.",
+        "A job waits for the schedule's open runs. 409 if there are 20 of them, or one for a patch or a sync. Also 409 \
+         if the `Idempotency-Key` was used with other values, or if the owner was removed. \
+         The work can also be refused as on its own route, such as for a missing secret.",
     )
     .segment::<Segment>("name", "Name of the schedule")
     .header::<String>(

@@ -1,6 +1,5 @@
 //! Describes the routes for the server's history, figures, health and advice.
 
-use hearsay_control::model::event::Event;
 use hearsay_control::schema::Object;
 use hearsay_web::Problem;
 use hearsay_web::openapi::Api;
@@ -11,6 +10,7 @@ use crate::api::advice::Question;
 use crate::api::statistics::StatisticsQuery;
 use crate::health::HealthReport;
 use crate::service::advice::AdviceResponse;
+use crate::service::history::HistoryLine;
 use crate::store::EventFilter;
 use crate::store::statistics::TaskStatistics;
 
@@ -18,7 +18,7 @@ pub(super) fn describe(api: &mut Api) {
     api.route("GET /api/events", "History, the oldest line first")
         .with("description", "With `follow`, 503 while 1,536 streams are open.")
         .query::<EventFilter>()
-        .returns::<Vec<Event>>(200, "Lines of history")
+        .returns::<Vec<HistoryLine>>(200, "Lines of history")
         .returns_as::<String>(200, "application/x-ndjson", "Lines of history")
         .fails(&["NotValid", "NoToken", "NotNow"]);
 

@@ -15,8 +15,7 @@ use crate::api::{AppState, SortedJson};
 use crate::schedules::ExportedWork;
 use crate::service::access::Account;
 use crate::service::schedules::check::invalid;
-use crate::service::schedules::edit::ScheduleEdit;
-use crate::service::schedules::view::ScheduleDetails;
+use crate::service::schedules::edit::{EditedSchedule, ScheduleEdit};
 
 /// `PATCH /api/schedules/{name}`
 pub(super) async fn edit(
@@ -25,7 +24,7 @@ pub(super) async fn edit(
     Segment(name): Segment,
     Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
     Body(edit): Body<ScheduleEdit>,
-) -> Result<Json<ScheduleDetails>, Problem> {
+) -> Result<Json<EditedSchedule>, Problem> {
     if edit.stage.is_some() && edit.on.is_none() {
         return Err(invalid("on", "`stage` belongs to `on`, which is missing"));
     }
@@ -70,10 +69,7 @@ pub(super) async fn export(
     let schedule = app.check_schedule(&account, &name, role).await?;
 
     let work = app.read_schedule_work(&schedule).await?;
-    let id = schedule.id;
-    let work = app
-        .read(move |store| Ok(work.export(scope, &|value| store.fingerprint_in_schedule(&id, value))))
-        .await?;
+    let work = app.export_work(&schedule, work, scope).await?;
 
     let (cron, zone) = schedule.timing.map(|timing| (timing.cron, timing.zone)).unzip();
     let catch_up = schedule.catch_up.map(duration::format);

@@ -256,6 +256,7 @@ impl Inbox {
             job,
             key: Some(key),
             former: None,
+            follows: Vec::new(),
         };
         let request = Box::new(submission);
         let answer = self

@@ -117,7 +117,7 @@ impl App {
             hosts.extend(inventory.select(owner, &sample)?.into_iter().flatten());
 
             // Without an idempotency key, `submit` is a dry run that only validates the work.
-            match sample.submit(self, owner.clone(), None).await {
+            match sample.submit(self, owner.clone(), None, Vec::new()).await {
                 Ok(_) => {}
                 // A conflict such as an absent host (409), or a full queue (429), causes only a warning, because it may
                 // be over by the first run.

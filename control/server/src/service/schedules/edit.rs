@@ -10,18 +10,18 @@ use hearsay_control::model::duration;
 use hearsay_control::model::text;
 use hearsay_control::model::time::Time;
 #[cfg(test)]
-use hearsay_control::schema::DurationText;
-use hearsay_control::template::withheld::{self, Fingerprint};
+use hearsay_control::schema::{Base, DurationText, extend_base};
+use hearsay_control::template::withheld::{self, Fingerprint, Withhold};
 use hearsay_control::template::{JobTemplate, names_in};
 use hearsay_web::Problem;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::check::{check_catch_up, check_runs_unattended, describe_runs, invalid, parse_timing};
 use super::owners::{HandOver, StatedHosts};
 use super::view::ScheduleDetails;
 use crate::clock::wall_time;
-use crate::schedules::{SavedWork, Schedule, ScheduleNote, WorkFields, template_problem};
+use crate::schedules::{ExportedWork, SavedWork, Schedule, ScheduleNote, WorkFields, template_problem};
 use crate::service::App;
 use crate::service::access::Account;
 use crate::store::schedules::ScheduleChange;
@@ -71,6 +71,19 @@ pub(crate) struct ScheduleEdit {
     patch: Option<Value>,
     #[cfg_attr(test, schemars(with = "Option<crate::schedules::SyncOptions>"))]
     sync: Option<Value>,
+}
+
+/// A schedule after an edit.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(transform = extend_base))]
+pub(crate) struct EditedSchedule {
+    #[serde(flatten)]
+    #[cfg_attr(test, schemars(with = "Base<ScheduleDetails>"))]
+    details: ScheduleDetails,
+    /// False if the schedule was already as the edit asks, so that there is nothing to save.
+    changed: bool,
+    /// The work as an export shows it. After a dry run, compare it with the present export.
+    export: ExportedWork,
 }
 
 impl ScheduleEdit {
@@ -267,13 +280,10 @@ impl App {
         name: &str,
         edit: ScheduleEdit,
         dry_run: bool,
-    ) -> Result<ScheduleDetails, Problem> {
+    ) -> Result<EditedSchedule, Problem> {
         let mut schedule = self.check_schedule(account, name, Role::Operator).await?;
-        let new_owner = edit
-            .owner
-            .clone()
-            .or_else(|| edit.changes_work().then(|| account.name.clone()));
-        if new_owner.as_ref().is_some_and(|owner| *owner != account.name) {
+        let named_owner = edit.owner.clone();
+        if named_owner.as_ref().is_some_and(|owner| *owner != account.name) {
             // The other account may have roles anywhere, and a choice such as `all` would then reach those clusters.
             account.require_role(Role::Admin, ALL)?;
         }
@@ -284,23 +294,18 @@ impl App {
             // A time that has just become due would be lost with the old expression.
             self.run_if_due(&mut schedule).await?;
         }
+        let old_schedule = schedule.clone();
         edit.apply_to_times(&mut schedule, edited_at)?;
 
-        let changes_work = edit.changes_work();
         let stated_hosts = edit.stated_hosts();
         let work_detail = edit.describe_work();
         let old_work = self.read_schedule_work(&schedule).await?;
-        let work = if changes_work {
-            let old_work = old_work.clone();
-            let Schedule { id, name, .. } = schedule.clone();
-            self.read(move |store| {
-                Ok(edit.apply_to_work(&old_work, &name, &|value| store.fingerprint_in_schedule(&id, value)))
-            })
-            .await??
-        } else {
-            old_work.clone()
-        };
+        let work = self.edited_work(&schedule, &old_work, edit).await?;
         check_runs_unattended(schedule.timing.as_ref(), &work)?;
+
+        let changes_work = !work.is_same_as(&old_work);
+        let takes_over = changes_work || stated_hosts != StatedHosts::None;
+        let new_owner = named_owner.or_else(|| takes_over.then(|| account.name.clone()));
 
         // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
         // it.
@@ -318,18 +323,18 @@ impl App {
 
         schedule.kind = work.kind();
         schedule.takes_parameters = work.template().is_some();
-        if !dry_run {
+        let changed = changes_work || schedule != old_schedule;
+        if changed && !dry_run {
             schedule.saved_at = wall_time();
-            let note = ScheduleNote::new(
-                &account.name,
-                "schedule.changed",
-                describe_runs(&schedule) + &work_detail,
-            );
-            let change = if changes_work {
-                ScheduleChange::Work(work.clone())
+            let (change, detail) = if changes_work {
+                (
+                    ScheduleChange::Work(work.clone()),
+                    describe_runs(&schedule) + &work_detail,
+                )
             } else {
-                ScheduleChange::Progress
+                (ScheduleChange::Progress, describe_runs(&schedule))
             };
+            let note = ScheduleNote::new(&account.name, "schedule.changed", detail);
             self.save_schedule(&schedule, change, vec![note]).await?;
         }
         drop(catalogue);
@@ -337,8 +342,41 @@ impl App {
         if !dry_run && new_owner.is_some() {
             self.run_if_refused(&mut schedule).await?;
         }
+
+        let export = self.export_work(&schedule, work.clone(), Withhold::Hidden).await?;
         let mut details = ScheduleDetails::read(self, account, schedule, work).await?;
         details.warning = warning;
-        Ok(details)
+        Ok(EditedSchedule { details, changed, export })
+    }
+
+    /// Returns the work that a schedule has after an edit.
+    async fn edited_work(
+        self: &Arc<Self>,
+        schedule: &Schedule,
+        old_work: &SavedWork,
+        edit: ScheduleEdit,
+    ) -> Result<SavedWork, Problem> {
+        let old_work = old_work.clone();
+        if !edit.changes_work() {
+            return Ok(old_work);
+        }
+
+        let Schedule { id, name, .. } = schedule.clone();
+        self.read(move |store| {
+            Ok(edit.apply_to_work(&old_work, &name, &|value| store.fingerprint_in_schedule(&id, value)))
+        })
+        .await?
+    }
+
+    /// Returns the work of a schedule as a request writes it, without the values of `scope`.
+    pub(crate) async fn export_work(
+        self: &Arc<Self>,
+        schedule: &Schedule,
+        work: SavedWork,
+        scope: Withhold,
+    ) -> Result<ExportedWork, Problem> {
+        let id = schedule.id.clone();
+        self.read(move |store| Ok(work.export(scope, &|value| store.fingerprint_in_schedule(&id, value))))
+            .await
     }
 }

@@ -37,9 +37,10 @@ impl App {
         // If the open run is this job itself or its retry, leave the refusal to the engine, which has a more precise
         // message.
         let latest = self.read(move |store| store.latest_attempt(job)).await?;
-        match self.open_run(schedule).await? {
-            Some(open) if open != latest => {
-                let detail = format!("job {open} of the same schedule has not ended: wait, or cancel it");
+        let open = self.open_runs(schedule).await?;
+        match open.first() {
+            Some(first) if !open.contains(&latest) => {
+                let detail = format!("job {first} of the same schedule has not ended: wait, or cancel it");
                 Err(Problem::new(409, "conflict", detail))
             }
             _ => Ok(()),

@@ -31,6 +31,9 @@ use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
 
+/// The maximum number of runs of one schedule that are at work or wait their turn.
+const OPEN_RUNS_MAX: usize = 20;
+
 /// The pause before the next poll after a failure of the database.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -184,6 +187,9 @@ impl App {
 
     /// Starts a run at the request of `caller`, with `requested` as the values of its parameters. If the idempotency
     /// key `key` already has a job, that job is returned instead.
+    ///
+    /// Behind open runs, the run becomes a pending job that follows them. So it is checked at once, and is stored like
+    /// any job.
     pub(crate) async fn run_now(
         self: &Arc<Self>,
         mut schedule: Schedule,
@@ -213,28 +219,13 @@ impl App {
             account: caller.name.clone(),
             values: values::describe(&saved, requested),
         };
-        let (open, catch_up) = self.read_situation(&schedule).await?;
-        let situation = Situation {
-            id: &schedule.id,
-            owner: &schedule.owner,
-            open,
-            catch_up,
-        };
-        // This claims the run. It fails with the job of an earlier run that is still open.
-        schedule
-            .progress
-            .request(situation, key.clone(), request)
-            .map_err(|job| {
-                Problem::new(
-                    409,
-                    "conflict",
-                    format!("job {job} of an earlier run has not ended: wait, or cancel it"),
-                )
-            })?;
+        let open = self.open_runs(&schedule).await?;
+        check_turn(kind, &open)?;
+        schedule.progress.request(&schedule.owner, key.clone(), request);
         self.save_schedule(&schedule, ScheduleChange::Progress, Vec::new())
             .await?;
 
-        let submitted = work.submit(self, owner, Some(&key)).await;
+        let submitted = work.submit(self, owner, Some(&key), open).await;
         self.settle_claim(&mut schedule, claim_outcome(&submitted)?).await?;
         submitted.map(|job| StartedRun { kind, job, replayed: false })
     }
@@ -321,13 +312,13 @@ impl App {
             Err(problem) => Err(problem),
         };
         let outcome = match prepared {
-            Ok((owner, work)) => claim_outcome(&work.submit(self, owner, Some(&key)).await)?,
+            Ok((owner, work)) => claim_outcome(&work.submit(self, owner, Some(&key), Vec::new()).await)?,
             Err(problem) => refused_outcome(&problem),
         };
         self.settle_claim(schedule, outcome).await
     }
 
-    /// Returns the job of the schedule's unfinished run, and the limits within which it catches up on a missed run.
+    /// Returns the job of the schedule's oldest open run, and the limits within which it catches up on a missed run.
     async fn read_situation(
         self: &Arc<Self>,
         schedule: &Schedule,
@@ -339,7 +330,7 @@ impl App {
             }),
             None => None,
         };
-        Ok((self.open_run(schedule).await?, catch_up))
+        Ok((self.open_runs(schedule).await?.first().copied(), catch_up))
     }
 
     /// Returns the owner's account with its current rights, and the request of a run with these values. Sets
@@ -413,11 +404,26 @@ impl App {
             .await
     }
 
-    /// Returns the job of the schedule's unfinished run, if there is one.
-    pub(super) async fn open_run(self: &Arc<Self>, schedule: &Schedule) -> Result<Option<JobId>, Problem> {
+    /// Returns the jobs of the schedule's unfinished runs, the oldest first.
+    pub(super) async fn open_runs(self: &Arc<Self>, schedule: &Schedule) -> Result<Vec<JobId>, Problem> {
         let schedule = schedule.clone();
-        self.read(move |store| store.open_run(&schedule)).await
+        self.read(move |store| store.open_runs(&schedule)).await
     }
+}
+
+/// Fails unless a requested run can wait for the `open` ones. A patch or a sync cannot, because it is planned for the
+/// state that the hosts have now.
+fn check_turn(kind: WorkKind, open: &[JobId]) -> Result<(), Problem> {
+    let detail = match open {
+        [first, ..] if kind != WorkKind::Job => {
+            format!("job {first} of an earlier run has not ended: try again after it")
+        }
+        [first, ..] if open.len() >= OPEN_RUNS_MAX => {
+            format!("{OPEN_RUNS_MAX} runs have not ended, which is the limit: try again after job {first}")
+        }
+        _ => return Ok(()),
+    };
+    Err(Problem::new(409, "conflict", detail))
 }
 
 /// Returns the event about the start of a claimed run, which says who has asked for it, and with which values.

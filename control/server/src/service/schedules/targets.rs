@@ -134,6 +134,12 @@ impl Inventory {
         choices.iter().map(choose).collect()
     }
 
+    /// Returns the hosts that the account may view.
+    pub(super) fn visible_hosts(&self, account: &Account) -> BTreeSet<String> {
+        let visible = self.hosts.iter().filter(|host| account.can_view(host));
+        visible.map(|host| host.name.clone()).collect()
+    }
+
     /// Returns the clusters of these hosts.
     pub(super) fn clusters_of(&self, hosts: &BTreeSet<String>) -> BTreeSet<String> {
         let chosen = self.hosts.iter().filter(|host| hosts.contains(&host.name));

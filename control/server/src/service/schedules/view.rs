@@ -69,6 +69,7 @@ pub(crate) struct ScheduleView {
 /// A parameter of a saved job, as the form of a run needs it.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ScheduleParameter"))]
+#[expect(clippy::struct_excessive_bools, reason = "the API shows each property by its name")]
 struct ParameterView {
     name: String,
     description: Option<String>,
@@ -81,6 +82,8 @@ struct ParameterView {
     required: bool,
     /// True if a run cannot give a value, or only that of an operator.
     fixed: bool,
+    /// True if its value decides on which of the schedule's `hosts` a run works.
+    chooses_hosts: bool,
 }
 
 impl ParameterView {
@@ -104,9 +107,10 @@ impl ParameterView {
                 secret: template.is_secret(name),
                 required: own_value.is_none(),
                 fixed,
+                chooses_hosts: template.chooses_hosts(name),
             }
         };
-        template.parameters().iter().map(view).collect()
+        template.ordered_parameters().into_iter().map(view).collect()
     }
 }
 
@@ -170,6 +174,11 @@ pub(crate) struct ScheduleDetails {
     #[serde(flatten)]
     #[cfg_attr(test, schemars(with = "WorkView"))]
     work: Value,
+    /// What the job does, in its author's words. May be empty.
+    description: String,
+    /// The hosts on which a run could work now. Empty if there is an obstacle.
+    hosts: BTreeSet<String>,
+    /// In the order of the job's `parameter_order`.
     parameters: Vec<ParameterView>,
     /// The last 20, the newest first.
     events: Vec<Event>,
@@ -288,7 +297,8 @@ impl ScheduleDetails {
         schedule: Schedule,
         work: SavedWork,
     ) -> Result<Self, Problem> {
-        let rights = ScheduleRights::new(account, &schedule, app.is_grantee(account, &schedule).await?);
+        let is_grantee = app.is_grantee(account, &schedule).await?;
+        let rights = ScheduleRights::new(account, &schedule, is_grantee);
         let parameters = work
             .template()
             .map(|(template, saved)| ParameterView::list(template, saved, rights));
@@ -298,19 +308,27 @@ impl ScheduleDetails {
             (false, false) => json!({}),
         };
 
-        let account_name = account.name.clone();
+        let account = account.clone();
         app.read(move |store| {
-            let events = store.schedule_events(&schedule.id, SHOWN_EVENTS_MAX, &account_name)?;
-            let obstacle = Inventory::read(store)?
-                .hosts_of_next_run(store, &schedule, &work)?
-                .err()
-                .map(|error| format!("{error:#}"));
+            let events = store.schedule_events(&schedule.id, SHOWN_EVENTS_MAX, &account.name)?;
+            let inventory = Inventory::read(store)?;
+            let (mut hosts, obstacle) = match inventory.hosts_of_next_run(store, &schedule, &work)? {
+                Ok(hosts) => (hosts, None),
+                Err(error) => (BTreeSet::new(), Some(format!("{error:#}"))),
+            };
+            // The choice may reach further clusters by now. A grantee reads their hosts' names in the output anyway.
+            if !is_grantee {
+                hosts = &hosts & &inventory.visible_hosts(&account);
+            }
+
             Ok(Self {
                 view: ScheduleView {
                     obstacle,
                     ..ScheduleView::read(store, schedule, rights, SHOWN_DUE_TIMES)?
                 },
                 work: work_view,
+                description: work.description(),
+                hosts,
                 parameters: parameters.unwrap_or_default(),
                 events,
                 warning: None,

@@ -18,9 +18,9 @@ use super::database::{Database, Result, SqlRow, StoreError, params};
 use super::rows::{self, EVENT_COLUMNS, read_json, sql_int, to_json, upsert};
 use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_SKIPPED, SCHEDULE_STARTED, SavedWork, Schedule};
 
-/// The version of the JSON format in which a schedule and its work are written. Versions 1 to 3 are read too. They
-/// lack optional fields, and their patches have `"restart_stale":false` where nobody has chosen.
-const FORMAT_VERSION: u32 = 4;
+/// The version of the JSON format in which a schedule and its work are written. The earlier ones are read too. They
+/// lack optional fields, and up to version 3 their patches have `"restart_stale":false` where nobody has chosen.
+const FORMAT_VERSION: u32 = 5;
 
 /// A stored value with the version of its format.
 #[derive(Serialize, Deserialize)]
@@ -208,12 +208,12 @@ mod tests {
             .iter()
             .for_each(|work| assert_eq!(reopen::<SavedWork>(work).unwrap(), *work));
 
-        rows[1]["format"] = 5.into();
+        rows[1]["format"] = 6.into();
         assert!(
             reopen::<SavedWork>(&rows[1])
                 .unwrap_err()
                 .to_string()
-                .contains("has the format 5")
+                .contains("has the format 6")
         );
     }
 
@@ -243,6 +243,25 @@ mod tests {
         assert!(restarts(&older));
         older["value"]["patch"]["no_needrestart"] = true.into();
         assert!(!restarts(&older));
+    }
+
+    #[test]
+    fn format_5_keeps_the_description_and_the_order_of_parameters() {
+        let rows: Vec<Value> = serde_json::from_str(include_str!("schedule-5.json")).unwrap();
+        for stored in &rows {
+            assert_eq!(reopen::<SavedWork>(stored).unwrap(), *stored);
+            let work: SavedWork = serde_json::from_value(stored["value"].clone()).unwrap();
+            assert_eq!(work.description(), "Sets a password.");
+        }
+
+        let work: SavedWork = serde_json::from_value(rows[0]["value"].clone()).unwrap();
+        let parameters = work.template().unwrap().0.ordered_parameters();
+        assert!(
+            parameters
+                .iter()
+                .map(|(name, _)| name.as_str())
+                .eq(["user", "password"])
+        );
     }
 
     #[test]

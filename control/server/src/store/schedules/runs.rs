@@ -1,6 +1,8 @@
 //! Finds the runs of a schedule and their retries. Each has an event that links its job to the schedule, and that names
 //! the account that asked for it.
 
+use std::collections::BTreeSet;
+
 use hearsay_control::model::event::Event;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::time::Time;
@@ -24,9 +26,9 @@ pub(crate) struct RunState {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct RunOrigin {
     /// The name of the schedule, which may have been removed since.
-    schedule: String,
+    pub(crate) schedule: String,
     /// The account that asked for the run, or `server` for a due time.
-    started_by: String,
+    pub(crate) started_by: String,
     #[serde(skip)]
     pub(super) schedule_id: String,
 }
@@ -137,17 +139,22 @@ impl Store {
                 .is_some_and(|origin| origin.schedule_id == schedule.id))
     }
 
-    /// Returns an unfinished job of a schedule: either the job of its last run, or a retry of any run.
-    pub(crate) fn open_run(&self, schedule: &Schedule) -> Result<Option<JobId>> {
+    /// Returns the jobs of a schedule's unfinished runs and retries, the oldest first.
+    pub(crate) fn open_runs(&self, schedule: &Schedule) -> Result<Vec<JobId>> {
+        let sql = "SELECT id FROM job WHERE ended_at IS NULL AND (retry_of IS NOT NULL OR request_key LIKE ?1)";
+        let keys = format!("schedule-{}-%", schedule.id);
+        let mut open = BTreeSet::new();
+        for job in self.query_all(sql, params![keys], |row| rows::read_u64(row, 0))? {
+            open.extend(self.first_of_schedule(schedule, vec![job])?);
+        }
+
+        // A patch or an update is open until the end of its rollback, which comes after that of its job.
         if let Some(job) = schedule.progress.last_run().and_then(|run| run.job)
             && self.state_of_run(job)?.is_some_and(|state| state.ended_at.is_none())
         {
-            return Ok(Some(job));
+            open.insert(job);
         }
-
-        let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
-        let open_retries = self.query_all(sql, &[], |row| rows::read_u64(row, 0))?;
-        self.first_of_schedule(schedule, open_retries)
+        Ok(open.into_iter().collect())
     }
 
     /// Returns the newest retry of any of a schedule's runs, provided that the retry is newer than `job`.
