@@ -233,7 +233,7 @@ def help_desk_waits_its_turn(team: Team) -> None:
     page.see(f"waits for job {first}")
     page.look("helpdesk-waits")
     gate.touch()
-    page.see("bob is unlocked", ".group")
+    page.see("bob is unlocked", "main")
 
     team.demo.run("schedule", "rm", "unlock")
     team.log_in("admin")
