@@ -8,8 +8,8 @@ use rustix::fs::statvfs;
 use rustix::system::{sysinfo, uname};
 use serde_json::{Value, json};
 
-use super::levels;
 use super::steps::{members, report};
+use super::{levels, platform};
 
 /// Returns the facts as a JSON object. `folder` is `orders/` in the agent's data folder, and the disk figures refer to
 /// its file system.
@@ -17,11 +17,12 @@ pub(super) fn read(folder: &Path) -> Value {
     let machine = uname();
     let system_info = sysinfo();
     let disk = statvfs(folder).ok();
+    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let memory_unit = u64::from(system_info.mem_unit);
 
     // The kernel gives the load as a fixed-point number with 16 fractional bits.
     let mut facts = json!({
-        "system": distribution_name().unwrap_or_else(|| "Linux".to_owned()),
+        "system": platform::release_field(&release, "PRETTY_NAME").unwrap_or("Linux"),
         "kernel": machine.release().to_string_lossy(),
         "architecture": machine.machine().to_string_lossy(),
         "agent": env!("CARGO_PKG_VERSION"),
@@ -31,6 +32,7 @@ pub(super) fn read(folder: &Path) -> Value {
         "disk_bytes": disk.as_ref().map(|disk| disk.f_blocks * disk.f_frsize),
         "disk_free_bytes": disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
         "uptime_seconds": system_info.uptime,
+        "platform": platform::read(&release),
     });
 
     let data = folder.parent().unwrap_or(folder);
@@ -43,13 +45,6 @@ pub(super) fn read(folder: &Path) -> Value {
         facts[key] = value.clone();
     }
     facts
-}
-
-/// Returns the name of the distribution, such as `Debian GNU/Linux 12 (bookworm)`.
-fn distribution_name() -> Option<String> {
-    let text = fs::read_to_string("/etc/os-release").ok()?;
-    let name = text.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="))?;
-    Some(name.trim_matches(['"', '\'']).to_owned())
 }
 
 /// Converts a `c_ulong`, which has only 32 bits on some systems, to `u64`.

@@ -26,6 +26,7 @@ mod log;
 mod machine;
 mod mask;
 mod names;
+mod platform;
 mod processes;
 mod reboot;
 pub mod relay;

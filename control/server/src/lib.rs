@@ -33,6 +33,7 @@ mod http_client;
 )]
 #[cfg_attr(not(feature = "kafka"), allow(unreachable_pub))]
 mod integrations;
+mod jinja;
 mod logs;
 mod notices;
 mod opening;

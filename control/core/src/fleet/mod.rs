@@ -182,6 +182,18 @@ impl Fleet {
         self.record_event(now, "server", what, None, Some(host), detail);
     }
 
+    /// Records that an account has replaced the variables of a host. Only their number is given, since viewers see it.
+    pub fn note_variables(&mut self, now: Now, who: &str, host: &str, count: usize) {
+        self.record_event(
+            now,
+            who,
+            "host.variables",
+            None,
+            Some(host),
+            format!("variables: {count}"),
+        );
+    }
+
     /// Like [`Engine::poll_timeout`], but also covers the timers of updates, services and batches.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {

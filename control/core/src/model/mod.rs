@@ -12,6 +12,7 @@ pub mod event_detail;
 pub mod field;
 pub mod forecast;
 pub mod host;
+pub mod inventory;
 pub mod job;
 pub mod options;
 pub mod patch;

@@ -28,6 +28,7 @@ mod streams;
 pub(crate) mod sync;
 pub(crate) mod updates;
 mod upload;
+mod variables;
 mod warnings;
 mod webhooks;
 
@@ -35,7 +36,7 @@ use std::sync::Arc;
 
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, delete, get, patch, post};
+use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use axum::{Json, Router, middleware};
 use hearsay_web::Problem;
 use serde::Serialize;
@@ -91,6 +92,8 @@ fn authenticated_routes() -> Routes {
         ("/api/jobs/{id}/log", get(output::log)),
         ("/api/jobs/{id}/retry", post(jobs::retry)),
         ("/api/jobs/{id}/stream", get(output::stream)),
+        ("/api/hosts/{name}/variables", put(variables::set)),
+        ("/api/variables", get(variables::list)),
         ("/api/join-tokens", post(hosts::add_join_token)),
         ("/api/logout", post(accounts::logout)),
         ("/api/openapi.json", get(document)),

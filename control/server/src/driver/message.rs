@@ -63,6 +63,8 @@ pub(crate) enum DriverMessage {
     Webhook(String, webhooks::WebhookChangeRequest, Reply<Answer>),
     /// Sets or removes a named secret.
     Secret(super::secrets::SecretRequest, Reply<Answer>),
+    /// Replaces the variables of a host.
+    Variables(super::variables::VariablesRequest, Reply<Answer>),
     /// Reports a failed login from an address. The account's name is `None` if no such account exists.
     FailedLogin(Option<String>, IpAddr),
     /// Enrols a machine as a host.

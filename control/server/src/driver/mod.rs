@@ -18,6 +18,7 @@ mod sessions;
 mod task_logs;
 mod token_uses;
 mod updates;
+pub(crate) mod variables;
 mod watch;
 mod webhooks;
 
@@ -216,6 +217,7 @@ impl Driver {
             DriverMessage::Inbox(message) => self.handle_inbox_message(message)?,
             DriverMessage::Webhook(who, request, reply) => self.change_webhook(&who, request, reply)?,
             DriverMessage::Secret(request, reply) => self.change_secret(request, reply)?,
+            DriverMessage::Variables(request, reply) => self.set_variables(request, reply)?,
             DriverMessage::FailedLogin(account, from) => self.record_failed_login(account.as_deref(), from),
 
             DriverMessage::Enrol(request, reply) => {

@@ -17,6 +17,7 @@ use similar::TextDiff;
 
 use super::folder::{StackFolder, Template};
 use super::{builtin, digest};
+use crate::jinja::template_error;
 
 /// The maximum number of template instructions that may run for one file.
 const INSTRUCTIONS_MAX: u64 = 1_000_000;
@@ -232,19 +233,6 @@ fn filter_input_text(value: &Value) -> Result<String, minijinja::Error> {
         ValueKind::Bool => Ok(value.is_true().to_string()),
         _ => Ok(value.to_string()),
     }
-}
-
-/// Formats a template error with its file, its line and the offending expression.
-fn template_error(error: &minijinja::Error) -> anyhow::Error {
-    let place = format!("{}:{}", error.name().unwrap_or("template"), error.line().unwrap_or(1));
-    let source = error
-        .template_source()
-        .zip(error.range())
-        .and_then(|(source, range)| source.get(range));
-    let source = source.filter(|source| source.len() < 100 && !source.trim().is_empty());
-    let detail = error.detail().map_or_default(|detail| format!(": {detail}"));
-    let expression = source.map_or_default(|source| format!(", at `{source}`"));
-    anyhow!("{place}: {}{detail}{expression}", error.kind())
 }
 
 /// Compares the rendered files of a service before and after a change. Members with the same change share an entry.

@@ -90,6 +90,13 @@ const ENCRYPTED_COLUMNS: &[EncryptedColumn] = &[
         noun: "secret",
         erase_statements: &["DELETE FROM secret WHERE name = ?1"],
     },
+    EncryptedColumn {
+        table: "host_variables",
+        name: "content",
+        id_column: "host",
+        noun: "variables of",
+        erase_statements: &["DELETE FROM host_variables WHERE host = ?1"],
+    },
 ];
 
 /// A type whose values may contain secrets, and must then be stored encrypted.

@@ -25,6 +25,7 @@ pub(crate) mod services;
 mod sqlite;
 pub(crate) mod statistics;
 pub(crate) mod updates;
+pub(crate) mod variables;
 pub(crate) mod webhooks;
 
 use anyhow::anyhow;
@@ -32,6 +33,7 @@ use hearsay_control::engine::{Effect, Engine, EngineChange, Saved};
 use hearsay_control::fleet::{self, Decisions, Fleet};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::host::Host;
+use hearsay_control::model::inventory::Variables;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::time::{Now, Time};
 
@@ -62,7 +64,7 @@ const MIGRATIONS: [&str; 7] = [
         include_str!("0006-tokens.sql"),
         include_str!("0006-webhooks.sql")
     ),
-    include_str!("0007.sql"),
+    concat!(include_str!("0007.sql"), include_str!("0007-variables.sql")),
 ];
 
 /// The first schema version that encrypts secrets.
@@ -105,6 +107,8 @@ pub(crate) enum StoreWrite {
     TokenLastUse(String, Time),
     /// A change to named secrets.
     Secret(secrets::SecretChange),
+    /// Replaces the variables of the host with this name.
+    Variables(String, Variables),
 }
 
 impl From<fleet::Save> for StoreWrite {
@@ -244,6 +248,7 @@ impl Store {
                 StoreWrite::Schedule(change, events) => schedules::write(&self.0, &change.0, &change.1, events),
                 StoreWrite::Webhook(change) => webhooks::write(&self.0, change),
                 StoreWrite::Secret(change) => secrets::write(&self.0, change),
+                StoreWrite::Variables(host, variables) => variables::write(&self.0, host, variables),
                 StoreWrite::TokenLastUse(hash, at) => self.0.execute(
                     "UPDATE token SET last_used_at = ?2 WHERE hash = ?1",
                     params![hash, sql_int(at.0)],
@@ -350,6 +355,12 @@ impl Store {
             &[],
             rows::read_host,
         )
+    }
+
+    pub(crate) fn cluster_of(&self, host: &str) -> Result<Option<String>> {
+        self.query_one("SELECT cluster FROM host WHERE name = ?1", params![host], |row| {
+            row.get(0)
+        })
     }
 
     /// Returns the name of the host whose key has this hash.

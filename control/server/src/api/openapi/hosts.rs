@@ -1,10 +1,12 @@
 //! Describes the routes for hosts and their join tokens.
 
+use hearsay_control::schema::Object;
 use hearsay_web::openapi::Api;
 
 use super::{COMMON_FAILURES, Segment};
 use crate::api::hosts::{HostListQuery, LabelsRequest, MoveRequest, NewJoinToken};
 use crate::api::login::NewToken;
+use crate::api::variables::{NewVariables, VariablesQuery};
 use crate::service::hosts::HostView;
 
 pub(super) fn describe(api: &mut Api) {
@@ -47,6 +49,27 @@ pub(super) fn describe(api: &mut Api) {
     .returns::<HostView>(200, "The host")
     .fails(COMMON_FAILURES)
     .fails(&["NotFound", "Conflict", "TooLong"]);
+
+    api.route(
+        "PUT /api/hosts/{name}/variables",
+        "Replace the variables that its templates see",
+    )
+    .segment::<Segment>("name", "Its name")
+    .body::<NewVariables>()
+    .returns_nothing(204, "They are stored")
+    .fails(COMMON_FAILURES)
+    .fails(&["NotFound", "Conflict", "TooLong"]);
+
+    api.route(
+        "GET /api/variables",
+        "The variables of each host of which you are an operator",
+    )
+    .query::<VariablesQuery>()
+    .returns::<Object>(
+        200,
+        "The variables by host. null if the key that encrypted them is missing",
+    )
+    .fails(&["NotValid", "NoToken", "NotNow"]);
 
     api.route("POST /api/join-tokens", "Make a token with which machines become hosts")
         .with("description", "409 if `host` names a host of another cluster.")
