@@ -25,6 +25,8 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 
 # The user chooses the keys of these tables.
 FREE_TABLES = {"env", "secret_env", "secrets", "parameters", "settings", "tags", "initial_state", "sweep", "sites"}
+# The user chooses the names of a configuration's things and variables.
+FREE_TABLES |= {"vars", "package", "unit"}
 
 PLAN = 'name = "p"\ncluster = { sizes = [8] }\n'
 PROGRAM = 'program = ["python3", "node.py", "--depth={depth}", "{strategy}"]\n'
@@ -96,6 +98,13 @@ BAD_JOBS = [
 STACK = 'name = "s"\nversion = "1"\n[[role]]\nname = "r"\n'
 BAD_STACKS = [STACK + 'scripts = ["join"]', STACK + 'stop_signal = "SIGKILL"', STACK + 'check_timeout = "5"']
 
+BAD_DECLARATIONS = [
+    "package.nginx = {}",
+    'on = "all"\npackage.nginx = true',
+    'on = "all"\nfile."/a" = { content = "", source = "a" }',
+    'on = "all"\nfile."/a" = { content = "", mode = 644 }',
+]
+
 POINT = {"device": "d", "point": "p"}
 GOOD_RULES = [
     {"when": [POINT | {"changes": True}, {"at": "sunset", "offset": -1000}], "then": [{"scene": "s"}, {"notify": "n"}]},
@@ -128,7 +137,9 @@ def places(value: Any, path: tuple[str | int, ...] = ()) -> Iterator[tuple[str |
     """Yields the path of each key that the format defines."""
     if isinstance(value, dict):
         for key, inner in value.items():
-            yield (*path, key)
+            # A configuration names its files by their paths.
+            if not key.startswith("/"):
+                yield (*path, key)
             if key not in FREE_TABLES:
                 yield from places(inner, (*path, key))
     elif isinstance(value, list):
@@ -215,6 +226,12 @@ def stacks(_: Scene) -> None:
     judge("stack", files | parsed([STACK]), parsed(BAD_STACKS))
 
 
+def declarations(_: Scene) -> None:
+    """declaration.json judges the files of configurations"""
+    files = shipped("examples/configuration/**/*.toml")
+    judge("declaration", files, parsed(BAD_DECLARATIONS))
+
+
 def rules_of_the_book() -> Iterator[Any]:
     for page in sorted(REPOSITORY.glob("docs/home/*.md")):
         text = page.read_text()
@@ -235,4 +252,4 @@ def rules(_: Scene) -> None:
     judge("rule", {json.dumps(rule): rule for rule in good}, {json.dumps(rule): rule for rule in BAD_RULES})
 
 
-main(plans, laboratory, settings, jobs, stacks, rules)
+main(plans, laboratory, settings, jobs, stacks, declarations, rules)

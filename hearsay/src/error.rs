@@ -41,6 +41,9 @@ pub(crate) enum Error {
     /// Nothing has failed, but a part of the work or of its output is missing.
     #[error("{0}")]
     Incomplete(String),
+    /// Hosts are not as they should be, and the command has already printed how.
+    #[error("")]
+    Differs,
     /// The command has failed, and has already printed why.
     #[error("")]
     Reported,
@@ -68,7 +71,7 @@ impl Error {
             #[cfg(feature = "kafka")]
             Self::Unanswered(_) => 3.into(),
             Self::Unconfirmed(_) => 4.into(),
-            Self::Incomplete(_) => 4.into(),
+            Self::Incomplete(_) | Self::Differs => 4.into(),
             Self::Closed => ExitCode::SUCCESS,
         }
     }

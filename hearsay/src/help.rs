@@ -21,12 +21,16 @@ type Topic = (&'static str, &'static [&'static str]);
 
 /// The topics of the control plane. Their commands talk to a server, and never to an agent's socket. The descriptions
 /// come from the commands themselves, and a command that is not part of the build is left out.
-const CONTROL_PLANE_TOPICS: [Topic; 4] = [
+const CONTROL_PLANE_TOPICS: [Topic; 5] = [
     (
         "Run jobs on hosts (control plane)",
         &[
             "exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask",
         ],
+    ),
+    (
+        "Configure hosts from a folder (control plane)",
+        &["plan", "apply", "drift"],
     ),
     (
         "Update software on hosts (control plane)",

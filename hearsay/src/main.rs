@@ -53,7 +53,7 @@ fn main() -> ExitCode {
         Err(error) => {
             // Nothing is left to print if the reader has closed standard output, or the command has reported its own
             // failure.
-            if !matches!(error, Error::Closed | Error::Reported) {
+            if !matches!(error, Error::Closed | Error::Differs | Error::Reported) {
                 output::warn(&error);
             }
             error.exit_code()

@@ -19,6 +19,7 @@ fn the_references_of_files_are_current() {
         ("plans", "Plans", "plan"),
         ("agent-settings", "Settings of the agent", "agent"),
         ("jobs", "Job files", "job"),
+        ("declarations", "Declarations of a configuration", "declaration"),
         ("stacks", "Stacks", "stack"),
         ("rules", "Rules", "rule"),
     ] {

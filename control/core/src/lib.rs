@@ -6,8 +6,9 @@
 //!
 //! `fleet` wraps the engine, and builds updates, services and batches from its jobs. `host` is the agent's side, which
 //! accepts tasks and reports on them, and `installer` has the steps of an update on one host. `services` installs and
-//! operates clustered software such as ZooKeeper.
+//! operates clustered software such as ZooKeeper, and `configuration` makes a host match a folder of declarations.
 
+pub mod configuration;
 pub mod engine;
 pub mod fleet;
 pub mod host;

@@ -16,7 +16,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::process::setsid;
 
 use super::machine::{Machine, OrderFolder};
-use super::steps::{members, transaction};
+use super::steps::{configuration, members, transaction};
 use super::task::{Task, TaskStop};
 use super::{exec, file, reboot, script, transfer};
 use crate::Error;
@@ -56,7 +56,9 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
 
     let work = Work::from_json(&task.order.action).context("this version cannot read the action")?;
     let service_secrets = service_secrets(&work, task.folder);
-    task.mask(work.options.secret_env.values().chain(&service_secrets));
+    let configuration_secrets = configuration_secrets(&work, task.folder);
+    let stored_secrets = service_secrets.iter().chain(&configuration_secrets);
+    task.mask(work.options.secret_env.values().chain(stored_secrets));
 
     if let Some(data) = ssh_data_folder(task.folder) {
         #[cfg(feature = "ssh")]
@@ -102,6 +104,16 @@ fn service_secrets(work: &Work, folder: &OrderFolder<'_>) -> Vec<String> {
 
     data.zip(service)
         .map_or_default(|(data, service)| members::secret_values(data, &service, env_file))
+}
+
+/// Returns the values of the secrets in the files of the configuration whose checks an order may run, if any.
+fn configuration_secrets(work: &Work, folder: &OrderFolder<'_>) -> Vec<String> {
+    let name = match work.action.step() {
+        Some(Step::Install(target) | Step::Verify(target) | Step::Restore(target)) => &target.name,
+        _ => return Vec::new(),
+    };
+    let data = folder.path().ancestors().nth(2);
+    data.map_or_default(|data| configuration::secret_values(data, name))
 }
 
 /// Returns the agent's data folder if the order in `folder` is for a host that is reached by SSH.

@@ -17,6 +17,10 @@ use tracing::{info, warn};
 
 use super::{HostIdentity, SessionEvent};
 
+/// The largest message from the server, in bytes. An order may have the files of a configuration, twice in base64, and
+/// its manifest.
+const ORDER_BYTES_MAX: usize = 8 * hearsay_control::model::configuration::CONTENT_BYTES_MAX;
+
 /// The interval between two keep-alive pings, and the timeout for the answer to a ping. A dead connection is therefore
 /// closed after twice this time. It is also the timeout for the TCP connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -129,7 +133,8 @@ async fn run_session(
 
 /// Connects to the server that a join token names, and trusts only the certificate in that token.
 pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>, Status> {
-    open_channel(token).await.map(ControlClient::new)
+    let client = ControlClient::new(open_channel(token).await?);
+    Ok(client.max_decoding_message_size(ORDER_BYTES_MAX))
 }
 
 /// Like [`connect`], but returns a channel that can be used for any of the server's gRPC services.

@@ -20,6 +20,7 @@ mod api;
 mod backup;
 mod cleanup;
 mod clock;
+mod configuration;
 mod driver;
 mod feed;
 mod files;

@@ -4,7 +4,7 @@
 //! they may contain secrets.
 
 use hearsay_control::model::action::Action;
-use hearsay_control::model::event::Event;
+use hearsay_control::model::event::{COMPONENT_DRIFTED, Event};
 use hearsay_control::model::event_detail::{ComponentSubject, MemberSubject};
 use hearsay_control::model::job::{JobId, State};
 use hearsay_control::model::step::Step;
@@ -102,6 +102,7 @@ fn kind_of(event: &Event) -> Option<WebhookEventKind> {
         (_, "rolling_back") => Some(WebhookEventKind::Rollback),
         // "Inconsistent" means that the state on a host is uncertain, as after an installation that did not finish.
         ("component" | "service", "unhealthy" | "inconsistent") => Some(WebhookEventKind::Unhealthy),
+        _ if event.what == COMPONENT_DRIFTED => Some(WebhookEventKind::Drifted),
         ("schedule", "skipped") => Some(WebhookEventKind::Skipped),
         _ => (event.what == HOST_LOST).then_some(WebhookEventKind::HostLost),
     }
@@ -165,6 +166,7 @@ fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Result<Option<
                 json!({ "component": name, "version": version, "state": verb, "host": host }),
             )
         }
+        WebhookEventKind::Drifted => describe_drift(store, host, &event.detail)?,
         WebhookEventKind::HostCloned => (
             format!("The host {host} has a clone: {}", event.detail),
             json!({ "host": host }),
@@ -188,6 +190,20 @@ fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Result<Option<
         text,
         data,
     }))
+}
+
+/// Returns the text and the data of the notice about things that have drifted. The data lists all that still differ.
+fn describe_drift(store: &Store, host: &str, detail: &str) -> Result<(String, Value)> {
+    let ComponentSubject { name, version } = ComponentSubject::decode(detail);
+    let (_, things) = detail.split_once(": ").unwrap_or_default();
+    let mut rows = store.components()?.into_iter();
+    let row = rows.find(|row| row.host == host && row.component.name == name);
+
+    let drift = row.map_or_default(|row| row.component.drift);
+    Ok((
+        format!("The configuration {name} has drifted on {host}: {things}"),
+        json!({ "component": name, "version": version, "host": host, "drift": drift }),
+    ))
 }
 
 /// Returns whether a job does a part of an update, a patch or a service's change, such as a restore or a reboot.

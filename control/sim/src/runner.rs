@@ -215,10 +215,12 @@ impl Runner {
         );
 
         machine.commands.insert(self.folder.clone(), command);
-        if let Ok(Work { action: Action::Step(step), .. }) = Work::from_json(&self.order.action) {
+        if let Ok(Work { action: Action::Step(step), options }) = Work::from_json(&self.order.action) {
             self.reboots = matches!(step, Step::Reboot(_));
             self.state = RunnerState::RunningStep(now, !step.is_uninterruptible());
-            return machine.update_site.start_step(&self.folder.to_string_lossy(), step);
+            return machine
+                .update_site
+                .start_step(&self.folder.to_string_lossy(), step, options.stdin);
         }
 
         let duration = Duration::from_secs(context.draw.below(u64::from(self.order.timeout_seconds) + 1));

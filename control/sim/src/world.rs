@@ -46,6 +46,8 @@ pub(super) struct World {
     update_checker: Option<UpdateChecker>,
     /// The service with a quorum that the hosts have in half of the runs with updates.
     pub(super) ensemble: Option<WatchedEnsemble>,
+    /// True if the updates of this run apply a configuration.
+    pub(super) has_configuration: bool,
     workload: Workload,
 }
 
@@ -72,6 +74,7 @@ impl World {
             faults,
             update_checker: has_updates.then(UpdateChecker::default),
             ensemble: None,
+            has_configuration: seed.is_multiple_of(3),
             workload,
         };
 

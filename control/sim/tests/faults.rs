@@ -27,6 +27,8 @@ fn updates_end_all_new_or_all_old_among_faults() {
         "widened updates that succeeded",
         "steps stop a member",
         "patches that rebooted hosts",
+        "configurations that succeeded",
+        "configurations that were rolled back",
     ];
     let seeds_max = 300;
 

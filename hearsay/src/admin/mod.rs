@@ -4,6 +4,7 @@
 mod account;
 mod artifact;
 mod batch;
+mod configuration;
 mod content;
 mod demo;
 pub(crate) mod exec;
@@ -102,6 +103,25 @@ pub(crate) enum AdminCommand {
     Get(get::GetArguments),
     /// Restart machines, all at once without --parallel, and wait until they are back.
     Reboot(reboot::RebootArguments),
+    /// Show how hosts differ from a folder that declares packages, files and units. It changes nothing.
+    ///
+    /// Hosts with the same difference are listed together. There is no diff for a file that has secrets, or that not
+    /// everybody may read.
+    ///
+    /// Exits with 0 if nothing differs, with 4 if something does, and with 1 if the folder has a mistake or a host cannot
+    /// be compared.
+    Plan(configuration::PlanArguments),
+    /// Make hosts match a folder, and roll all of them back if one fails.
+    ///
+    /// This is an update whose name is the folder's, and whose version is its commit. `hearsay update` lists, shows,
+    /// cancels and rolls it back, and the exit codes are the same.
+    Apply(Box<configuration::ApplyArguments>),
+    /// List the managed things that have changed on hosts, and the hosts that are behind their folder.
+    ///
+    /// The hosts that you may operate look now. The others have looked at their last health check.
+    ///
+    /// Exits with 4 if something is listed. Otherwise it exits with 0, or with 1 if a host could not be asked.
+    Drift(configuration::DriftArguments),
     /// Install a version on hosts, and roll all of them back if one fails.
     Update(Box<update::UpdateArguments>),
     /// List and install the updates of the hosts' packages, with rollback.
@@ -162,6 +182,9 @@ impl AdminCommand {
             Self::Put(arguments) => arguments.run(&login::client()?, json).await,
             Self::Get(arguments) => arguments.run(&login::client()?, json).await,
             Self::Reboot(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Plan(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Apply(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Drift(arguments) => arguments.run(&login::client()?, json).await,
             Self::Update(arguments) => arguments.run(&login::client()?, json).await,
             Self::Patch(command) => command.run(&login::client()?, json).await,
             Self::Health(arguments) => arguments.run(&login::client()?, json).await,

@@ -12,6 +12,8 @@ mod browser;
 mod clusters;
 mod commands;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod configurations;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod demo_ports;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod examples;

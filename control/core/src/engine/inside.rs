@@ -80,6 +80,13 @@ impl Engine {
             .map(|task| &*task.host)
     }
 
+    /// Notes that canaries have tried the changes that these hosts of an update are about to install.
+    pub(crate) fn add_followers(&mut self, id: JobId, hosts: impl Iterator<Item = String>) {
+        if let Some(job) = self.jobs.get_mut(&id) {
+            job.followers.extend(hosts);
+        }
+    }
+
     /// Gives their turn to these hosts, which must come from [`waiting_for_turns`](Self::waiting_for_turns).
     pub(crate) fn give_turns(&mut self, now: Now, id: JobId, hosts: &BTreeSet<String>) {
         let Some(job) = self.jobs.get(&id).filter(|_| !hosts.is_empty()) else {

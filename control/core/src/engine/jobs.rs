@@ -25,6 +25,8 @@ impl JobEntry {
             halt_reason: None,
             keep_going,
             dropped_hosts: BTreeMap::new(),
+            deliveries: BTreeMap::new(),
+            followers: BTreeSet::new(),
         };
 
         // This never skips a stage that has stopped its job, because such a stage stays RUNNING until the job ends.

@@ -36,6 +36,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use crate::model::action::Action;
+use crate::model::configuration::Deliveries;
 use crate::model::event::Event;
 use crate::model::host;
 use crate::model::job::{self, JobId, Task};
@@ -128,6 +129,11 @@ struct JobEntry {
     keep_going: bool,
     /// The hosts that failed in an earlier stage, with the number of that stage. It is used with `keep_going`.
     dropped_hosts: BTreeMap<String, u32>,
+    /// What each host gets for the job's first step. It is not saved, so a restart of the server fails the tasks that
+    /// have not reached their hosts. No host has changed by then.
+    deliveries: Deliveries,
+    /// The hosts that install after canaries have tried their changes. After a restart, they are as careful as those.
+    followers: BTreeSet<String>,
 }
 
 impl JobEntry {

@@ -5,11 +5,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 
 use super::Engine;
 use crate::model::options::HostOptions;
-use crate::model::secret::{self, Secret, SecretObstacle};
+use crate::model::secret::{self, Secret};
 
 impl Engine {
     /// Sets a secret, or with `None` removes it. Tasks that have reached their hosts keep the value that they got.
@@ -45,21 +45,11 @@ impl Engine {
 
         let mut resolved = options.clone();
         for (variable, name) in std::mem::take(&mut resolved.secrets) {
-            let value = self
-                .secret_value(&name, cluster)
-                .map_err(|obstacle| anyhow!(obstacle.describe(&name, cluster)))?;
+            let value = secret::value_for(&self.secrets, &name, cluster)?;
             resolved.secret_env.insert(variable, value.to_owned());
         }
 
         resolved.check_env_size()?;
         Ok(Cow::Owned(resolved))
-    }
-
-    fn secret_value(&self, name: &str, cluster: &str) -> Result<&str, SecretObstacle> {
-        let found = self.secrets.get(name).ok_or(SecretObstacle::Missing)?;
-        if !secret::covers(&found.clusters, cluster) {
-            return Err(SecretObstacle::OtherCluster);
-        }
-        found.value.as_deref().ok_or(SecretObstacle::Unreadable)
     }
 }

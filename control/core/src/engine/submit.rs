@@ -7,6 +7,7 @@ use super::{
     Answer, Engine, EngineChange, EngineEvent, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob,
     StageEntry, Submission, refuse,
 };
+use crate::model::configuration::Deliveries;
 use crate::model::event;
 use crate::model::job::{self, JobId, NewJob, State, Task};
 use crate::model::options::HostOptions;
@@ -92,9 +93,53 @@ impl Engine {
     ) -> JobId {
         let row = new_job(now, author.to_owned(), name, key, exclusive);
         let keep_going = false;
+        self.start_built_job(now, row, keep_going, stages, Deliveries::new())
+    }
+
+    /// Starts the exclusive job of an update. Only that of a configuration has `deliveries`.
+    pub(crate) fn submit_update(
+        &mut self,
+        now: Now,
+        (author, key): (&str, Option<(String, String)>),
+        name: String,
+        stages: Vec<StageHosts>,
+        deliveries: Deliveries,
+    ) -> JobId {
+        let (exclusive, keep_going) = (true, false);
+        let row = new_job(now, author.to_owned(), name, key, exclusive);
+        self.start_built_job(now, row, keep_going, stages, deliveries)
+    }
+
+    /// Starts a job of one stage that changes nothing. It waits for no other job, and a failure stops only its host.
+    pub(crate) fn submit_survey(
+        &mut self,
+        now: Now,
+        author: &str,
+        name: String,
+        stage: StageHosts,
+        deliveries: Deliveries,
+    ) -> JobId {
+        let (key, exclusive, keep_going) = (None, false, true);
+        let row = new_job(now, author.to_owned(), name, key, exclusive);
+        self.start_built_job(now, row, keep_going, vec![stage], deliveries)
+    }
+
+    fn start_built_job(
+        &mut self,
+        now: Now,
+        row: job::Job,
+        keep_going: bool,
+        stages: Vec<StageHosts>,
+        deliveries: Deliveries,
+    ) -> JobId {
         self.create_job(now, row, keep_going, stages);
+        let id = self.last_job;
+        if let Some(job) = self.jobs.get_mut(&id) {
+            job.deliveries = deliveries;
+        }
+
         self.advance_jobs(now);
-        self.last_job
+        id
     }
 
     /// Describes the exclusive jobs for which a new exclusive job on these hosts would wait.
@@ -189,10 +234,11 @@ impl Engine {
         if let Some(step) = old_stages
             .iter()
             .filter_map(|stage| stage.action.step())
-            .find(|step| step.is_update())
+            .find(|step| step.is_update() || step.takes_delivery())
         {
             let owner = match step {
                 Step::Service(_) => "a service: repeat the `hearsay service` command",
+                step if step.takes_delivery() => "a configuration: repeat `hearsay plan` or `hearsay apply`",
                 _ => "an update or a patch: start a new one with `hearsay update` or `hearsay patch`",
             };
             return Err(refuse(Problem::Conflict, format!("job {} belongs to {owner}", old.id)));

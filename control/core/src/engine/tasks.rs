@@ -3,15 +3,19 @@
 //! A task becomes due when its turn comes. It starts when its host has a session, over which the engine sends it as an
 //! order. It ends with a result, a cancellation or a missed deadline.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
+
 use super::jobs::PUT_OFF;
-use super::{Engine, TaskPlace, Timer};
+use super::{Engine, JobEntry, TaskPlace, Timer};
 use crate::model::action::{Action, Reboot};
 use crate::model::event;
-use crate::model::job::{NewStage, State, Task};
+use crate::model::host::Host;
+use crate::model::job::{NewStage, Stage, State, Task};
 use crate::model::options::Work;
-use crate::model::step::{MEMBER_RULES_VARIABLE, Step};
+use crate::model::step::{MEMBER_RULES_VARIABLE, Step, Target};
 use crate::model::time::{Now, Time};
 use crate::services::lineage;
 use crate::services::repair::Findings;
@@ -98,20 +102,34 @@ impl Engine {
         let stage = &job.stages[place.stage];
         let host = self.hosts.get(&stage.tasks[place.task].host)?;
 
-        // The keys of a reboot travel in `MEMBER_RULES_VARIABLE`.
-        let bare_reboot = Action::Reboot(Reboot::default());
-        let action = match &stage.row.action {
-            Action::Reboot(_) => &bare_reboot,
-            action => action,
-        };
-
-        match self.resolve_secrets(&stage.row.options, &host.row.cluster) {
-            Ok(options) => Some(Work::order_json(action, &options)),
+        match self.order_action(job, &stage.row, &host.row) {
+            Ok(action) => Some(action),
             Err(reason) => {
                 self.end_task(now, place, State::Failed, Some(format!("{reason:#}")));
                 None
             }
         }
+    }
+
+    fn order_action(&self, job: &JobEntry, stage: &Stage, host: &Host) -> Result<String> {
+        let mut options = self.resolve_secrets(&stage.options, &host.cluster)?;
+        let mut action = Cow::Borrowed(&stage.action);
+
+        match &stage.action {
+            // The keys of a reboot travel in `MEMBER_RULES_VARIABLE`.
+            Action::Reboot(_) => action = Cow::Owned(Action::Reboot(Reboot::default())),
+            Action::Step(step) if step.takes_delivery() => {
+                let delivery = job.deliveries.get(&host.name);
+                let delivery = delivery.context("the server has restarted, and lost the files: repeat the command")?;
+                options.to_mut().stdin = Some(serde_json::to_vec(&**delivery)?);
+            }
+            Action::Step(Step::Install(target)) if job.followers.contains(&host.name) => {
+                let target = Target { follows_canaries: true, ..target.clone() };
+                action = Cow::Owned(Action::Step(Step::Install(target)));
+            }
+            _ => {}
+        }
+        Ok(Work::order_json(&action, &options))
     }
 
     /// Sends the order of a running task, for the first time or again.

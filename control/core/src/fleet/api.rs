@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::component::Component;
+use crate::model::configuration::Deliveries;
 use crate::model::event::Event;
 use crate::model::job::JobId;
 use crate::model::step::Ticket;
@@ -14,6 +15,8 @@ use crate::model::update::{Inherited, NewUpdate, SavedUpdate, Update, UpdateHost
 pub enum Request {
     /// Starts an update.
     Start(Box<Start>),
+    /// Starts a job in which hosts compare themselves with a configuration.
+    Compare(Comparison),
     /// Stops a running update, which then rolls back.
     Cancel {
         /// Account that asks.
@@ -49,6 +52,21 @@ pub struct Start {
     pub sync_of: Option<JobId>,
     /// The options that the update's release [inherits](super::sync::inheritance) from an earlier update.
     pub inherited: Option<Inherited>,
+    /// For a configuration: what each of its hosts gets.
+    pub deliveries: Deliveries,
+}
+
+/// A request to compare connected hosts with a configuration.
+#[derive(Debug, Clone)]
+pub struct Comparison {
+    /// Account that asks.
+    pub author: String,
+    /// The name of the configuration.
+    pub name: String,
+    /// Its version.
+    pub version: String,
+    /// What each host gets.
+    pub deliveries: Deliveries,
 }
 
 impl Start {
@@ -63,6 +81,7 @@ impl Start {
             former: None,
             sync_of: None,
             inherited: None,
+            deliveries: Deliveries::new(),
         }
     }
 }

@@ -7,19 +7,32 @@ use std::collections::BTreeMap;
 
 use super::{Fleet, FleetChange, HostComponent};
 use crate::model::component::{COMPONENTS_MAX, Component, Facts, Health};
+use crate::model::configuration::Drift;
 use crate::model::event_detail::ComponentSubject;
 use crate::model::host::Host;
 use crate::model::job::JobId;
 use crate::model::time::Now;
 use crate::model::update::HostState;
-use crate::model::{release, text};
+use crate::model::{event, release, text};
 
 /// The maximum length in bytes of a version or reason that an agent reports.
 const TEXT_BYTES_MAX: usize = 256;
 
+/// The most drifted things that one event names.
+const NAMED_DRIFTS_MAX: usize = 5;
+
 /// Returns the facts of a host, or `None` if it has sent none. Facts that cannot be parsed count as empty.
 fn parse_facts(host: &Host) -> Option<Facts> {
     (!host.facts.is_empty()).then(|| serde_json::from_str(&host.facts).unwrap_or_default())
+}
+
+/// Describes the first few of some drifted things in one line. Returns `None` if there are none.
+fn describe_drift(drifts: &[&Drift]) -> Option<String> {
+    let mut parts = Vec::from_iter(drifts.iter().take(NAMED_DRIFTS_MAX).map(ToString::to_string));
+    if drifts.len() > NAMED_DRIFTS_MAX {
+        parts.push(format!("and {} more", drifts.len() - NAMED_DRIFTS_MAX));
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 impl Fleet {
@@ -39,13 +52,16 @@ impl Fleet {
         // their release already installed. `report` is the host's report on the update whose step ran last.
         for id in self.open_updates_of(host) {
             let ticket = &self.rollouts[&id].row.ticket;
+            let is_unchanged = unchanged.contains(ticket);
             if let Some(version) = previous.get(ticket) {
-                let is_unchanged = unchanged.contains(ticket);
                 self.change_update_host(id, host, |row| {
                     row.previous = Some(text::clean(version, TEXT_BYTES_MAX));
                     row.unchanged = is_unchanged;
                 });
                 self.skip_if_newer(id, host, version);
+            } else if is_unchanged {
+                // A host may match a configuration that it has never got.
+                self.change_update_host(id, host, |row| row.unchanged = true);
             }
             if let Some(report) = report
                 .as_ref()
@@ -79,6 +95,8 @@ impl Fleet {
         for (name, mut component) in reported {
             component.version = text::clean(&component.version, TEXT_BYTES_MAX);
             component.reason = component.reason.map(|reason| text::clean(&reason, TEXT_BYTES_MAX));
+            component.fingerprint = component.fingerprint.map(|text| text::clean(&text, TEXT_BYTES_MAX));
+            component.drift = Drift::cleaned(component.drift);
 
             // A component that an update has left inconsistent keeps that state, and takes only the version.
             let row = match known.get(&name).filter(|row| row.update.is_some()) {
@@ -159,7 +177,7 @@ impl Fleet {
             .push_back(FleetChange::RemoveComponent { host: host.to_owned(), name: name.to_owned() });
     }
 
-    /// Saves a component if it has changed, and records an event if its health has changed.
+    /// Saves a component if it has changed, and records an event if its health has changed or a thing has drifted.
     fn set_component(&mut self, now: Now, row: HostComponent) {
         let old = self
             .components
@@ -170,7 +188,14 @@ impl Fleet {
             return;
         }
 
-        let Component { name, version, state, reason } = &row.component;
+        let Component { name, version, state, reason, drift, .. } = &row.component;
+        let known = old.as_ref().map_or(&[][..], |old| &old.component.drift);
+        let is_new = |drift: &&Drift| known.iter().all(|other| other.thing != drift.thing);
+        if let Some(things) = describe_drift(&Vec::from_iter(drift.iter().filter(is_new))) {
+            let detail = ComponentSubject { name, version }.encode(Some(&things));
+            self.record_event(now, &row.host, event::COMPONENT_DRIFTED, None, Some(&row.host), detail);
+        }
+
         if old.map(|old| old.component.state) != Some(*state) {
             let who = if row.update.is_some() { "server" } else { &row.host };
             let what = format!("component.{}", state.name());

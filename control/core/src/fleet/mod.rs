@@ -11,6 +11,7 @@
 mod api;
 pub mod batches;
 mod components;
+mod configurations;
 mod driving;
 mod job_reboots;
 mod patches;
@@ -28,7 +29,7 @@ pub mod tested;
 mod tests;
 mod turns;
 
-pub use api::{FleetChange, HostComponent, Request, Start};
+pub use api::{Comparison, FleetChange, HostComponent, Request, Start};
 pub use driving::{Decisions, Input, Save, Saved};
 pub use services::{Begin, ServiceChange};
 
@@ -253,6 +254,7 @@ impl Fleet {
     fn on_update_request(&mut self, now: Now, id: u64, request: Request) {
         let update = match request {
             Request::Start(start) => self.start_update(now, *start),
+            Request::Compare(comparison) => self.start_comparison(now, comparison),
             Request::Cancel { who, update } => self.cancel_update(now, &who, update),
             Request::RollBack { who, update, later } => self.roll_back_update(now, &who, *update, &later),
         };

@@ -27,6 +27,9 @@ impl Fleet {
                 notes.left_out = std::mem::take(&mut row.notes.left_out);
                 notes.not_installed = std::mem::take(&mut row.notes.not_installed);
             }
+            if notes.changes.is_empty() {
+                notes.changes = std::mem::take(&mut row.notes.changes);
+            }
             row.notes = notes.cleaned();
         });
 

@@ -21,7 +21,7 @@ use crate::model::time::Now;
 use crate::model::update::{HostState, NewUpdate, Preview, SavedUpdate, State, Update, UpdateHost};
 
 /// The maximum number of hosts that prepare at once, because they all download from the server.
-const PARALLEL_PREPARES_MAX: u32 = 32;
+pub(super) const PARALLEL_PREPARES_MAX: u32 = 32;
 
 /// The time that a step gets in addition to the time limits of its release, for individual health checks and for the
 /// disk.
@@ -41,19 +41,7 @@ impl Fleet {
             .choose(self.engine.host_rows())
             .map_err(|detail| invalid(anyhow!("`on`: {detail:#}")))?;
         let is_absent = |host: &String| self.engine.absent_since(host).is_some();
-        let present: Vec<String> = chosen.iter().filter(|host| !is_absent(host)).cloned().collect();
-        if !update.skip_absent || present.is_empty() {
-            let remedy = if present.is_empty() {
-                ""
-            } else {
-                ", or leave them out with --skip-absent (`skip_absent`)"
-            };
-            let absent = chosen.iter().filter(|host| is_absent(host));
-            refuse_if_any(absent, |hosts| {
-                format!("not connected: {hosts}. Start the agent there{remedy}")
-            })?;
-        }
-
+        let present = self.present_hosts(&chosen, update.skip_absent)?;
         self.check_update_hosts(&present, &update.release)?;
         // Each host gets three tasks: prepare, install and verify.
         self.engine.check_task_limit(3 * present.len())?;
@@ -110,6 +98,23 @@ impl Fleet {
         })
     }
 
+    /// Returns those of the `chosen` hosts that are connected. Refuses any other, unless it may be skipped and one is left.
+    pub(super) fn present_hosts(&self, chosen: &[String], skip_absent: bool) -> Result<Vec<String>, Refusal> {
+        let is_absent = |host: &&String| self.engine.absent_since(host).is_some();
+        let present: Vec<String> = chosen.iter().filter(|host| !is_absent(host)).cloned().collect();
+        if !skip_absent || present.is_empty() {
+            let remedy = if present.is_empty() {
+                ""
+            } else {
+                ", or leave them out with --skip-absent (`skip_absent`)"
+            };
+            refuse_if_any(chosen.iter().filter(is_absent), |hosts| {
+                format!("not connected: {hosts}. Start the agent there{remedy}")
+            })?;
+        }
+        Ok(present)
+    }
+
     /// Lists in a host's row the services that have a member there, and warns if the update cannot protect them.
     fn note_services(&self, row: &mut UpdateHost, placement: &Placement, ignore_services: bool) {
         let mut names = Vec::from_iter(placement.services_on(&row.host).map(|(_, name)| name.clone()));
@@ -153,7 +158,7 @@ impl Fleet {
         // is stored as the component `patch::NAME`.
         let blocks_update = |name: &str| match release.kind {
             Kind::Patch => true,
-            Kind::Apt | Kind::Dnf => name == release.name || name == patch::NAME,
+            Kind::Apt | Kind::Dnf | Kind::Configuration => name == release.name || name == patch::NAME,
             _ => name == release.name,
         };
         let rows = hosts
@@ -183,6 +188,7 @@ impl Fleet {
     /// Refuses an update that an old agent may get wrong without a sign, unless it is forced.
     fn check_old_agents(&self, hosts: &[String], release: &Release) -> Result<(), Refusal> {
         let work = match release.kind {
+            Kind::Configuration => return self.check_configuration_agents(hosts),
             _ if release.force => return Ok(()),
             Kind::Archive => "keeping the data in older releases",
             Kind::Container if release.artifact.is_none() && !release.no_pull => "stopping after a failed pull",
@@ -211,21 +217,24 @@ impl Fleet {
             former: stored_duplicate,
             sync_of,
             inherited,
+            deliveries,
         } = start;
         if let Some(id) = self.engine.find_duplicate(&author, key.as_ref(), stored_duplicate)? {
             return Ok(id);
         }
 
         let Preview { release, parallel, hosts, .. } = self.preview(&update)?;
+        let is_configuration = release.is_configuration();
         let mut row = Update {
             // The update gets the number of its job.
             id: 0,
+            canary: is_configuration.then_some(update.canary),
             release,
             state: State::Running,
             reason: None,
             ticket,
             author,
-            on: sync_of.is_none().then(|| update.on.into()),
+            on: (sync_of.is_none() && !is_configuration).then(|| update.on.into()),
             parallel,
             ignore_services: update.ignore_services,
             rollback_check: None,
@@ -241,11 +250,11 @@ impl Fleet {
         let stages = update_stages(&row, &hosts, &self.placement_for(&row));
 
         let title = row.release.title();
-        let name = format!("{} {title}", if row.release.is_patch() { "apply" } else { "update" });
-        let exclusive = true;
+        let is_applied = row.release.is_patch() || is_configuration;
+        let name = format!("{} {title}", if is_applied { "apply" } else { "update" });
         let id = self
             .engine
-            .submit_stages(now, &row.author, name, key, exclusive, stages);
+            .submit_update(now, (&row.author, key), name, stages, deliveries);
         let event = format!("{}.started", row.release.noun());
         self.record_event(now, &row.author, &event, Some(id), None, title);
 
@@ -296,7 +305,8 @@ fn update_stages(update: &Update, hosts: &[UpdateHost], placement: &Placement) -
     let members_time = time_for_members(release, member_counts.max().unwrap_or(0));
     let mut target = Target::new(release, ticket);
     target.members = member_rules(update, placement, all_hosts.iter().map(String::as_str));
-    target.members.takes_turns = !members_time.is_zero() || release.reboot().is_some() || release.skip_newer;
+    let is_ordered_later = release.skip_newer || release.is_configuration();
+    target.members.takes_turns = !members_time.is_zero() || release.reboot().is_some() || is_ordered_later;
 
     // The health check must pass within the time `ready`, and then keep passing for the time `soak`.
     // A new version of Hearsay's own agent gets the time `ready` a second time, to connect. A patch may install such a

@@ -95,7 +95,8 @@ impl Fleet {
         self.rollouts.iter().find_map(|(id, rollout)| {
             let kind = saved.update.release.kind;
             let other = &rollout.row.release;
-            let shares_packages = |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf);
+            let shares_packages =
+                |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf | Kind::Configuration);
             let is_conflicting = shares_packages(kind, other.kind) || shares_packages(other.kind, kind);
 
             let restored = saved
@@ -156,6 +157,9 @@ impl SavedUpdate {
         let noun = release.noun();
         let remedy = match state {
             State::Running | State::RollingBack => "wait for its end".to_owned(),
+            _ if is_same_component && release.is_configuration() => {
+                "a rollback goes back one step only, so check out the old commit, and apply that".to_owned()
+            }
             _ if is_same_component => {
                 "a rollback goes back one step only, so install the old version with a new update".to_owned()
             }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Fleet;
+use super::configurations::choose_canaries;
 use super::rollout::{Rollout, RolloutHost};
 use super::services::{Placement, ServiceKey};
 use crate::model::job::JobId;
@@ -33,7 +34,8 @@ impl Update {
 
 impl Fleet {
     /// Gives their turn to the hosts of a running update that may have it now. Does nothing if the update's hosts
-    /// simply go in the order of their names, because it reboots none, skips none, and none has a member.
+    /// simply go in the order of their names, because it is no configuration, reboots and skips none, and none has a
+    /// member.
     pub(super) fn give_due_turns(&mut self, now: Now, id: JobId) {
         let Some((stage, waiting)) = self.engine.waiting_for_turns(id) else {
             return;
@@ -50,6 +52,12 @@ impl Fleet {
         } else {
             waiting
         };
+
+        let rollout = &self.rollouts[&id];
+        if is_install && rollout.row.release.is_configuration() {
+            let followers = hosts.iter().filter(|host| rollout.has_canaries_for(host));
+            self.engine.add_followers(id, followers.cloned());
+        }
         self.engine.give_turns(now, id, &hosts);
     }
 
@@ -67,8 +75,16 @@ impl Fleet {
         // Leaders and skipped hosts are known only once all hosts have prepared, so the canaries are chosen again then.
         let taking_part = hosts.values().filter(|host| host.row.state != HostState::Skipped);
         if waiting.len() == taking_part.count() {
-            let canary_count = hosts.values().filter(|host| host.row.canary).count();
-            let canaries = &order[..canary_count.min(order.len())];
+            let canaries = match self.rollouts[&id].row.canary {
+                Some(count) => choose_canaries(
+                    &Vec::from_iter(order.iter().map(|host| &hosts[host].row)),
+                    count as usize,
+                ),
+                None => {
+                    let count = hosts.values().filter(|host| host.row.canary).count();
+                    order.iter().take(count).cloned().collect()
+                }
+            };
             for host in order.iter().chain(&skipped) {
                 self.change_update_host(id, host, |row| row.canary = canaries.contains(host));
             }
@@ -81,6 +97,16 @@ impl Fleet {
         }
 
         let changing = rollout.hosts.values().filter(|host| self.has_turn(id, host)).count();
+        if rollout.row.release.is_configuration() {
+            // The hosts on which nothing changes only check their health, which may depend on the others. So they come
+            // last, and all at once.
+            let is_unchanged = |host: &String| rollout.hosts[host].row.unchanged;
+            if changing == 0 && order.iter().all(is_unchanged) {
+                return order.into_iter().collect();
+            }
+            order.retain(|host| !is_unchanged(host));
+        }
+
         let free_slots = (rollout.row.parallel as usize).saturating_sub(changing);
         let mut taken = self.busy_services(&placement);
         let mut starting = BTreeSet::new();
@@ -168,6 +194,15 @@ impl Fleet {
 }
 
 impl Rollout {
+    /// Returns whether other hosts are the canaries for all changes of a configuration on this host. That is not so for a
+    /// leader with a change of its own.
+    fn has_canaries_for(&self, host: &str) -> bool {
+        let row = &self.hosts[host].row;
+        let canaries = self.hosts.values().filter(|other| other.row.canary);
+        let tried = BTreeSet::from_iter(canaries.flat_map(|canary| &canary.row.notes.changes));
+        !row.canary && !tried.is_empty() && row.notes.changes.iter().all(|change| tried.contains(change))
+    }
+
     /// Returns whether this update may stop a member on a host. It does not if the host has the release already, unless
     /// the release asks for restarts.
     pub(super) fn disturbs(&self, host: &str) -> bool {

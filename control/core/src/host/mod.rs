@@ -63,7 +63,7 @@ struct OpenOrder<S: System> {
     state: OrderState<S>,
     is_exclusive: bool,
     /// True for a step that may change the facts: a step of an update or of a service's operation, or a search for
-    /// patches.
+    /// patches or drift.
     is_update: bool,
     /// The offset up to which the log has been sent in this session.
     sent_offset: u64,
@@ -75,7 +75,8 @@ impl<S: System> OpenOrder<S> {
     fn new(state: OrderState<S>, order: Option<&Order>) -> Self {
         let work = order.and_then(|order| Work::from_json(&order.action).ok());
         let step = work.as_ref().and_then(|work| work.action.step());
-        let is_update = step.is_some_and(|step| step.is_update() || matches!(step, Step::Scan(_)));
+        let is_update =
+            step.is_some_and(|step| step.is_update() || matches!(step, Step::Scan(_) | Step::CheckDrift {}));
         Self {
             state,
             is_exclusive: order.is_some_and(|order| order.exclusive),

@@ -25,7 +25,7 @@ pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &
     })?;
     host.say("health check passed");
 
-    let end = host.now() + record.release.soak;
+    let end = host.now() + soak_time(host, record);
     while host.now() < end {
         if is_abandoned(host, record) {
             bail!(Cancelled);
@@ -34,6 +34,17 @@ pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &
         check(host, record, Side::New).await.map_err(failed)?;
     }
     Ok(())
+}
+
+fn soak_time(host: &impl Surroundings, record: &Record) -> Duration {
+    if record.findings.is_inert {
+        Duration::ZERO
+    } else if host.follows_canaries() {
+        // The canaries have shown that the change lasts. This still catches a daemon that rejects this host's own file.
+        record.release.soak.min(CHECK_INTERVAL)
+    } else {
+        record.release.soak
+    }
 }
 
 /// Requires the old or the new version to pass its health check once within the release's `ready` time.

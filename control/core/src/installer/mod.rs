@@ -117,6 +117,9 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         let installed = format!("{} {previous} is installed, and", release.name);
         let subject = if release.is_patch() { "this host" } else { &installed };
         host.say(&format!("{subject} {health}"));
+    } else if release.is_configuration() {
+        // Its first version usually takes over units that run, and a restore has to bring those back.
+        record.was_healthy = host.check(&record, Side::Old).await.is_ok();
     }
 
     host.write(&record).await?;
@@ -198,6 +201,8 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     if record.findings.is_identical {
         let (finding, remedy) = if record.release.is_patch() {
             ("there is nothing to upgrade".to_owned(), "No package has changed here")
+        } else if record.release.is_configuration() {
+            ("nothing differs".to_owned(), "Nothing has changed here")
         } else {
             (
                 format!("{title} is installed already"),
@@ -444,6 +449,7 @@ fn restored_message(record: &Record) -> String {
     match &record.findings.previous {
         _ if record.release.is_patch() => "restored the packages".to_owned(),
         Some(old) => format!("restored {name} {old}"),
+        None if record.release.is_configuration() => format!("restored the state before {name}"),
         None => format!("removed {name}"),
     }
 }

@@ -56,6 +56,9 @@ pub struct Findings {
     pub previous: Option<String>,
     /// True if exactly this release is installed already.
     pub is_identical: bool,
+    /// True if the installation can affect nothing that the health check sees, so that no soak is needed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_inert: bool,
     /// Everything else that this kind of update, such as apt or archive, needs in order to install, check and restore.
     pub details: Value,
 }

@@ -38,6 +38,11 @@ pub trait Surroundings {
     /// Returns whether the server has cancelled the step.
     fn is_cancelled(&self) -> bool;
 
+    /// Returns whether canaries have stayed healthy with the changes that this step installs.
+    fn follows_canaries(&self) -> bool {
+        false
+    }
+
     /// Takes the agent's lock for installing and restoring, and holds it until this step ends. Returns false if another
     /// step holds it.
     async fn lock(&mut self) -> Result<bool>;

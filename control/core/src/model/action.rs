@@ -281,11 +281,7 @@ impl File {
     /// # Errors
     /// The mode is not an octal number, or is too large.
     pub fn mode_bits(&self) -> Result<Option<u32>> {
-        let read = |mode: &String| match u32::from_str_radix(mode, 8) {
-            Ok(bits) if bits <= 0o7777 => Ok(bits),
-            _ => Err(anyhow!("`mode` is {mode:?}: write octal digits, such as \"640\"")),
-        };
-        self.mode.as_ref().map(read).transpose()
+        self.mode.as_deref().map(parse_mode).transpose()
     }
 
     fn check(&self) -> Result<()> {
@@ -307,6 +303,17 @@ impl File {
 
 /// The maximum length of a path, in bytes. Linux has the same limit.
 const PATH_BYTES_MAX: usize = 4096;
+
+/// Reads the permission bits of a file.
+///
+/// # Errors
+/// The text is not an octal number, or is too large.
+pub fn parse_mode(mode: &str) -> Result<u32> {
+    match u32::from_str_radix(mode, 8) {
+        Ok(bits) if bits <= 0o7777 => Ok(bits),
+        _ => Err(anyhow!("`mode` is {mode:?}: write octal digits, such as \"640\"")),
+    }
+}
 
 /// Checks that `path` is absolute and does not end with a slash. `what` names the field in the error.
 pub(super) fn check_path(what: &str, path: &str) -> Result<()> {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::configuration::Drift;
 use super::patch::Pending;
 use super::report::Report;
 use super::step::Ticket;
@@ -57,13 +58,26 @@ pub struct Component {
     /// Cause of a state other than healthy: one line of at most 200 bytes.
     #[serde(default)]
     pub reason: Option<String>,
+    /// For a configuration: a text that changes whenever the things that the host should have do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
+    /// For a configuration: the things that have changed since it was applied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub drift: Vec<Drift>,
 }
 
 impl Component {
     /// Returns a component.
     #[must_use]
     pub fn new(name: String, version: String, state: Health, reason: Option<String>) -> Self {
-        Self { name, version, state, reason }
+        Self {
+            name,
+            version,
+            state,
+            reason,
+            fingerprint: None,
+            drift: Vec::new(),
+        }
     }
 }
 

@@ -54,6 +54,8 @@ pub(crate) const JOB_STARTED: &str = "job.started";
 pub(crate) const JOB_CANCELLED: &str = "job.cancelled";
 /// A job ended.
 pub const JOB_ENDED: &str = "job.ended";
+/// A thing that a configuration manages has changed.
+pub const COMPONENT_DRIFTED: &str = "component.drifted";
 /// A task started.
 pub(crate) const TASK_STARTED: &str = "task.started";
 /// A task ended.

@@ -5,6 +5,7 @@ pub mod action;
 pub mod batch;
 pub mod command;
 pub mod component;
+pub mod configuration;
 pub mod digest;
 pub mod duration;
 pub mod event;

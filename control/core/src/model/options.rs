@@ -158,9 +158,6 @@ impl HostOptions {
             ));
         }
 
-        let is_account = |name: &str| {
-            (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
-        };
         if let Some(user) = self.user.as_ref().filter(|user| !is_account(user)) {
             bail!(FieldError::about(
                 "user",
@@ -171,19 +168,7 @@ impl HostOptions {
             ));
         }
 
-        let is_owner = |owner: &str| match owner.split_once(':') {
-            Some((user, group)) => (user.is_empty() || is_account(user)) && is_account(group),
-            None => is_account(owner),
-        };
-        if let Some(owner) = self.owner.as_ref().filter(|owner| !is_owner(owner)) {
-            bail!(FieldError::about(
-                "owner",
-                format!(
-                    "is {:?}: write USER, USER:GROUP or :GROUP",
-                    text::clean(owner, NAME_BYTES_MAX)
-                )
-            ));
-        }
+        self.owner.as_deref().map_or(Ok(()), check_owner)?;
 
         if let Some(cwd) = &self.cwd {
             text::check("`cwd`", cwd, PATH_BYTES_MAX).blame("cwd")?;
@@ -286,6 +271,27 @@ pub(super) fn variables<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BT
         ))),
     };
     variables.into_iter().map(read).collect()
+}
+
+/// Checks the owner of a file.
+///
+/// # Errors
+/// It is not `USER`, `USER:GROUP` or `:GROUP`.
+pub fn check_owner(owner: &str) -> Result<()> {
+    let is_owner = match owner.split_once(':') {
+        Some((user, group)) => (user.is_empty() || is_account(user)) && is_account(group),
+        None => is_account(owner),
+    };
+    let shown = text::clean(owner, NAME_BYTES_MAX);
+    ensure!(
+        is_owner,
+        FieldError::about("owner", format!("is {shown:?}: write USER, USER:GROUP or :GROUP"))
+    );
+    Ok(())
+}
+
+fn is_account(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
 }
 
 fn is_account_separator(character: char) -> bool {

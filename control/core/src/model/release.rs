@@ -59,6 +59,8 @@ pub enum Kind {
     Driver,
     /// Upgrades of installed packages. Only the API's routes for patches use this kind.
     Patch,
+    /// A folder that states packages, files and units. Only the API's routes for configurations start this kind.
+    Configuration,
 }
 
 impl Kind {
@@ -72,6 +74,7 @@ impl Kind {
             Self::Container => "container",
             Self::Driver => "driver",
             Self::Patch => "patch",
+            Self::Configuration => "configuration",
         }
     }
 }
@@ -87,12 +90,12 @@ pub struct Release {
     #[cfg_attr(feature = "schema", schemars(example = &"web", length(max = text::NAME_MAX)))]
     pub name: String,
     /// The version. For a package, this is the package's own version. A patch has a word for its choice: `all`,
-    /// `security` or `selected`.
+    /// `security` or `selected`. A configuration has its commit.
     #[cfg_attr(feature = "schema", schemars(length(max = VERSION_BYTES_MAX), example = &"2.0"))]
     pub version: String,
     /// Kind.
     pub kind: Kind,
-    /// The archive, module, package file or saved image.
+    /// The archive, module, package file, saved image, or the encrypted folder of a configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Digest>,
     /// Packages and patches: the package file of the version that is installed now. Hosts use it for a rollback if they
@@ -197,6 +200,12 @@ impl Release {
     #[must_use]
     pub fn is_patch(&self) -> bool {
         self.kind == Kind::Patch
+    }
+
+    /// Returns whether it is a [configuration](super::configuration).
+    #[must_use]
+    pub fn is_configuration(&self) -> bool {
+        self.kind == Kind::Configuration
     }
 
     /// Returns `patch` or `update`, the word that commands and events use for this release.
@@ -348,7 +357,7 @@ impl Release {
                 "is patch, which is no component: use `hearsay patch apply`"
             ));
         }
-        check_word("version", &self.version, "._+-~:^", VERSION_BYTES_MAX)?;
+        check_version(&self.version)?;
         if let Some(image) = &self.image {
             check_word("image", image, "._-/:@", UNIT_BYTES_MAX)?;
         }
@@ -458,6 +467,7 @@ impl Release {
             Kind::Dnf => (None, &["artifact", "previous", "more_previous", "module"]),
             Kind::Container => (Some("image"), &["artifact", "arguments", "prune", "no_pull"]),
             Kind::Driver => (Some("artifact"), &["module"]),
+            Kind::Configuration => (Some("artifact"), &["repack"]),
             Kind::Patch => (
                 Some("patch"),
                 &["previous", "more_previous", "repack", "no_needrestart"],
@@ -545,6 +555,27 @@ fn check_shared_paths(paths: &[String]) -> Result<()> {
     Ok(())
 }
 
+/// Checks the name of a systemd unit, which is the value of `field`.
+///
+/// # Errors
+/// It could be mistaken for an option or a pattern.
+pub fn check_unit(field: &str, unit: &str) -> Result<()> {
+    check_word(field, unit, "._-:@\\", UNIT_BYTES_MAX)
+}
+
+/// Checks the name of a package, and its version if there is one.
+///
+/// # Errors
+/// One of them could be mistaken for an option or a pattern.
+pub fn check_package(name: &str, version: Option<&str>) -> Result<()> {
+    check_name(name)?;
+    version.map_or(Ok(()), check_version)
+}
+
+fn check_version(version: &str) -> Result<()> {
+    check_word("version", version, "._+-~:^", VERSION_BYTES_MAX)
+}
+
 pub(super) fn title(name: &str, version: &str) -> String {
     if name == patch::NAME {
         format!("{version} patches")
@@ -560,9 +591,7 @@ pub(super) fn check_units(field: &str, units: &[String]) -> Result<()> {
             format!("has {} units, and may have {SERVICES_MAX}", units.len())
         ));
     }
-    units
-        .iter()
-        .try_for_each(|unit| check_word(field, unit, "._-:@\\", UNIT_BYTES_MAX))
+    units.iter().try_for_each(|unit| check_unit(field, unit))
 }
 
 /// Checks that `word` has at most `max` bytes, begins with a letter or digit, and contains only letters, digits and the

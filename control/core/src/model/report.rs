@@ -17,6 +17,9 @@ pub(crate) const LINES_MAX: usize = 40;
 /// The maximum number of files that a report names as different. The log of the restore names all of them.
 const FILES_MAX: usize = 500;
 
+/// The maximum number of differences that a report of a configuration names. The log of the preparation has all.
+const CHANGES_MAX: usize = 100;
+
 /// The maximum length of a line, in bytes.
 const LINE_BYTES_MAX: usize = 400;
 
@@ -41,6 +44,9 @@ pub struct Notes {
     /// Effects that the author may not expect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// For a configuration: the differences that the host has found, such as `file /etc/motd: content differs`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
     /// The units that were restarted on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
@@ -196,6 +202,7 @@ impl Notes {
     pub fn cleaned(self) -> Self {
         Self {
             warnings: truncate_lines(&self.warnings),
+            changes: truncate_list(&self.changes, CHANGES_MAX),
             restarted: truncate_lines(&self.restarted),
             left_out: self
                 .left_out
@@ -250,14 +257,14 @@ fn truncate_files(files: &[DifferentFile]) -> Vec<DifferentFile> {
     named.chain(rest).collect()
 }
 
-/// Truncates a list to `LINES_MAX` lines, and each line to `LINE_BYTES_MAX` bytes. If lines are dropped, the last line
-/// says how many.
 fn truncate_lines(lines: &[String]) -> Vec<String> {
-    let kept = if lines.len() > LINES_MAX {
-        LINES_MAX - 1
-    } else {
-        lines.len()
-    };
+    truncate_list(lines, LINES_MAX)
+}
+
+/// Truncates a list to `max` lines, and each line to `LINE_BYTES_MAX` bytes. If lines are dropped, the last line says how
+/// many.
+fn truncate_list(lines: &[String], max: usize) -> Vec<String> {
+    let kept = if lines.len() > max { max - 1 } else { lines.len() };
     let rest = (kept < lines.len()).then(|| format!("and {} more", lines.len() - kept));
     lines[..kept]
         .iter()

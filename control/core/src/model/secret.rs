@@ -69,6 +69,20 @@ pub fn covers(clusters: &BTreeSet<String>, cluster: &str) -> bool {
     clusters.contains(ALL) || clusters.contains(cluster)
 }
 
+/// Returns the value of the secret `name` for a host of `cluster`.
+///
+/// # Errors
+/// There is a [`SecretObstacle`].
+pub fn value_for<'a>(secrets: &'a BTreeMap<String, Secret>, name: &str, cluster: &str) -> Result<&'a str> {
+    let obstacle = match secrets.get(name) {
+        None => SecretObstacle::Missing,
+        Some(found) if !covers(&found.clusters, cluster) => SecretObstacle::OtherCluster,
+        Some(Secret { value: None, .. }) => SecretObstacle::Unreadable,
+        Some(Secret { value: Some(value), .. }) => return Ok(value),
+    };
+    bail!(obstacle.describe(name, cluster))
+}
+
 /// Checks the value of a secret.
 ///
 /// # Errors

@@ -56,6 +56,33 @@ impl Select {
     /// The maximum length of a choice's text, in bytes.
     pub(crate) const BYTES_MAX: usize = 64 * 1024;
 
+    /// Returns the choice of exactly these enrolled hosts, however many they are.
+    #[must_use]
+    pub fn of_names<'a>(names: impl Iterator<Item = &'a String>) -> Self {
+        let term = |name: &String| Term {
+            operator: SetOperator::Union,
+            parts: vec![Alternative::Name(name.clone())],
+        };
+        Self { terms: names.map(term).collect(), clusters: None }
+    }
+
+    /// Returns 0 for `all`, 2 for a choice that only lists names without `*`, and 1 for any other.
+    #[must_use]
+    pub fn narrowness(&self) -> u8 {
+        let has_only = |test: fn(&Alternative) -> bool| {
+            let is_plain = |term: &Term| term.operator == SetOperator::Union && term.parts.iter().all(test);
+            self.terms.iter().all(is_plain)
+        };
+
+        if has_only(|part| *part == Alternative::All) {
+            0
+        } else {
+            1 + u8::from(has_only(
+                |part| matches!(part, Alternative::Name(name) if !name.contains('*')),
+            ))
+        }
+    }
+
     /// Restricts the choice to `clusters`. Hosts of other clusters are treated as if they did not exist.
     pub fn narrow(&mut self, clusters: BTreeSet<String>) {
         self.clusters = Some(clusters);

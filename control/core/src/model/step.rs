@@ -68,6 +68,10 @@ pub enum Step {
     BeforeReboot(MemberWait),
     /// Waits until those members are healthy again.
     AfterReboot(MemberWait),
+    /// Prints, as lines of JSON, how the host differs from its manifest of the configuration with this name.
+    Compare(String),
+    /// Searches for things that have drifted, which the host then lists in its facts.
+    CheckDrift {},
 }
 
 /// The parameters of the two steps around the action `reboot`.
@@ -99,6 +103,9 @@ pub struct Target {
     /// The rules for the members of services on the step's host.
     #[serde(default, skip_serializing_if = "MemberRules::is_default")]
     pub members: MemberRules,
+    /// For the installation of a configuration: true if canaries have stayed healthy with the same changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_canaries: bool,
 }
 
 /// The rules by which a step of an update treats the members of services on its host.
@@ -178,7 +185,8 @@ impl Step {
             | Self::CheckRestore(target)
             | Self::Reboot(target)
             | Self::Resume(target) => release::check_folder_name(&target.name)?,
-            Self::Scan(_) | Self::BeforeReboot(_) | Self::AfterReboot(_) => {}
+            Self::Compare(name) => release::check_name(name)?,
+            Self::Scan(_) | Self::CheckDrift {} | Self::BeforeReboot(_) | Self::AfterReboot(_) => {}
             Self::Put(put) => put.check()?,
             Self::Get(get) => get.check()?,
             Self::Service(step) => step.check()?,
@@ -195,7 +203,7 @@ impl Step {
             Self::Prepare(_, release) => release.artifact.iter().chain(release.previous_files()).collect(),
             Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Reboot(_) | Self::Resume(_) => Vec::new(),
             Self::CheckRestore(_) | Self::Get(_) | Self::Scan(_) => Vec::new(),
-            Self::BeforeReboot(_) | Self::AfterReboot(_) => Vec::new(),
+            Self::BeforeReboot(_) | Self::AfterReboot(_) | Self::Compare(_) | Self::CheckDrift {} => Vec::new(),
             Self::Put(put) => vec![&put.artifact],
             Self::Service(step) => step.artifacts(),
         }
@@ -204,7 +212,16 @@ impl Step {
     /// Returns whether the step belongs to an update, or to an operation of a service.
     #[must_use]
     pub(crate) fn is_update(&self) -> bool {
-        !matches!(self, Self::Put(_) | Self::Get(_) | Self::Scan(_))
+        !matches!(
+            self,
+            Self::Put(_) | Self::Get(_) | Self::Scan(_) | Self::Compare(_) | Self::CheckDrift {}
+        )
+    }
+
+    /// Returns whether the step reads a [`Delivery`](super::configuration::Delivery). It then prints diffs of files.
+    #[must_use]
+    pub fn takes_delivery(&self) -> bool {
+        matches!(self, Self::Compare(_)) || matches!(self, Self::Prepare(_, release) if release.is_configuration())
     }
 
     /// Returns whether the hosts of the step's stage wait until the fleet gives each its turn.
@@ -245,6 +262,8 @@ impl fmt::Display for Step {
         match self {
             Self::Prepare(_, release) => write!(f, "prepare {}", release.title()),
             Self::Scan(_) => f.write_str("search for patches"),
+            Self::Compare(name) => write!(f, "compare with {name}"),
+            Self::CheckDrift {} => f.write_str("search for drift"),
             Self::Install(target) => write!(f, "install {target}"),
             Self::Verify(target) => write!(f, "verify {target}"),
             Self::Restore(target) => write!(f, "roll back {target}"),
@@ -276,6 +295,7 @@ impl Target {
             version,
             ticket: ticket.clone(),
             members: MemberRules::default(),
+            follows_canaries: false,
         }
     }
 }

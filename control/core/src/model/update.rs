@@ -364,11 +364,15 @@ pub struct Update {
     pub ticket: Ticket,
     /// Account that started it.
     pub author: String,
-    /// The choice of hosts in its request. A sync has none, and neither has an update of release 0.1.4.
+    /// The choice of hosts in its request. A sync and a configuration have none, and neither has an update of release
+    /// 0.1.4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
     /// The maximum number of hosts that are changed at once.
     pub parallel: u32,
+    /// For a configuration: the number of canaries that try each of its changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<u32>,
     /// True if its hosts change, or are restored, without regard to the services that have members there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignore_services: bool,

@@ -13,7 +13,7 @@ use crate::task::{Task, TaskStop};
 use crate::transfer;
 
 /// The largest content for which a diff is shown, in bytes.
-const DIFF_BYTES_MAX: u64 = 1 << 20;
+pub(super) const DIFF_BYTES_MAX: u64 = 1 << 20;
 
 /// The time limit of the search for the shortest diff. After it, a longer diff is accepted.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(5);
@@ -91,7 +91,7 @@ pub(super) fn describe(mut text: String, old: Option<&OldFile>, wanted: &WantedF
     }
 }
 
-fn unified_diff(old_path: &str, old: &str, new_path: &str, new: &str) -> String {
+pub(super) fn unified_diff(old_path: &str, old: &str, new_path: &str, new: &str) -> String {
     TextDiff::configure()
         .timeout(DIFF_TIMEOUT)
         .diff_lines(old, new)

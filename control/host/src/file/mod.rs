@@ -8,6 +8,7 @@ mod change;
 mod compare;
 mod folder;
 mod lock;
+pub(crate) mod managed;
 mod parents;
 mod target;
 

@@ -12,7 +12,7 @@ use crate::account::Owner;
 use crate::task::{Task, TaskStop};
 
 /// The mode of a parent folder that is created.
-const PARENT_MODE: u32 = 0o755;
+pub(super) const PARENT_MODE: u32 = 0o755;
 
 /// Creates the missing folders above `to`, and then calls `work`. After a failure the new folders are removed again,
 /// unless they are no longer empty. A dry run only lists them.

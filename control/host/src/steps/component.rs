@@ -15,10 +15,12 @@
 //!     root/            HEARSAY_ROOT, which belongs to the hooks
 //!     releases/        the stored versions
 //!     left/            the files that hooks have written into deleted releases
+//!     overwritten/     the files that a configuration has replaced
 //!     state/           only the agent's user may enter
 //!       TICKET.json    a record
 //!       TICKET.units   the neighbours before that update
 //!       health         the tracker's verdict
+//!       drift          the things of a configuration that have changed
 //!       restarts       the restart counters of the services at the last check
 //!       changing       held by a step that found the component consistent
 //!       downloads/

@@ -1,5 +1,5 @@
-//! Defines `UpdateKind`, the interface of the ways to install a component: archive, apt, dnf, container and driver
-//! (a kernel module).
+//! Defines `UpdateKind`, the interface of the ways to install a component: archive, apt, dnf, container, driver (a
+//! kernel module) and configuration.
 //!
 //! This file also has the helpers that all kinds share.
 
@@ -22,7 +22,7 @@ use super::output::StepOutput;
 use super::shell::{Shell, is_on_path};
 use super::transaction::TransactionGuard;
 use super::usage::without_usr_prefix;
-use super::{archive, cannot, container, driver, packages};
+use super::{archive, cannot, configuration, container, driver, packages};
 use crate::transfer;
 
 /// A way to install a component. The caller stops and starts the services, runs the release's `check` command
@@ -43,7 +43,7 @@ pub(super) trait UpdateKind {
 
     /// Waits until installing or restoring may begin, for example for the package manager's lock. It is called before
     /// any service stops.
-    fn acquire_lock(&self, _context: &mut StepContext) -> Result<()> {
+    fn acquire_lock(&self, _context: &mut StepContext, _record: &Record) -> Result<()> {
         Ok(())
     }
 
@@ -126,6 +126,7 @@ pub(super) fn for_release(release: &Release) -> Result<&'static dyn UpdateKind> 
         release::Kind::Apt => Ok(&packages::APT),
         release::Kind::Dnf => Ok(&packages::DNF),
         release::Kind::Container => Ok(&container::ContainerKind),
+        release::Kind::Configuration => Ok(&configuration::Configuration),
         release::Kind::Driver => Ok(&driver::Driver),
     }
 }
@@ -137,6 +138,8 @@ pub(super) struct Footprint {
     pub(super) files: BTreeSet<String>,
     /// Folders whose whole content belongs to the footprint.
     pub(super) folders: Vec<PathBuf>,
+    /// The units that the update stops on purpose, although they may use these files.
+    pub(super) stopped_units: Vec<String>,
 }
 
 impl Footprint {
@@ -155,6 +158,8 @@ pub(super) struct StepContext {
     /// Keeps jobs waiting, from before a package transaction until its changes to `/etc` are known.
     pub(super) transaction: Option<TransactionGuard>,
     pub(super) notes: ReportWriter,
+    /// False for the checks and recoveries that the agent starts by itself.
+    pub(super) has_task: bool,
 }
 
 impl StepContext {
@@ -171,6 +176,7 @@ impl StepContext {
             shell,
             package_lock: None,
             transaction: None,
+            has_task,
         })
     }
 
@@ -238,6 +244,7 @@ pub(super) fn build_findings(previous: Option<String>, is_identical: bool, detai
     Findings {
         previous,
         is_identical,
+        is_inert: false,
         details: serde_json::to_value(details).unwrap_or_default(),
     }
 }

@@ -4,6 +4,7 @@
 mod archive;
 pub(super) mod boot;
 mod component;
+pub(super) mod configuration;
 mod container;
 mod driver;
 mod health;
@@ -115,8 +116,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         .with_context(|| format!("{TASK_MARK} is not the folder of an order"))?;
     let site =
         |name: &str, ticket: &Ticket| ComponentSite::new(ComponentFolder::new(data, name), Some((order, ticket)));
-    let site_for =
-        |target: &Target| site(&target.name, &target.ticket).map(|site| site.with_member_rules(target.members.clone()));
+    let site_for = |target: &Target| site(&target.name, &target.ticket).map(|site| site.with_target(target));
 
     match step {
         Step::Prepare(ticket, release) => {
@@ -143,6 +143,8 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         Step::AfterReboot(wait) => boot::await_members(data, order, wait),
         // A scan searches for upgrades of packages, and saves the result.
         Step::Scan(scan) => Ok(packages::scan(data, scan)?),
+        Step::Compare(name) => Ok(configuration::compare(data, name)?),
+        Step::CheckDrift {} => Ok(configuration::drift::search_all(data)?),
         Step::Service(step) => members::run(step, data, order),
         Step::Put(_) | Step::Get(_) => Err(anyhow!("only the runner of a task can {step}").into()),
     }

@@ -8,6 +8,7 @@ use hearsay_control::model::component::{self, COMPONENTS_MAX, Facts, Health};
 use hearsay_control::model::text;
 
 use super::component::ComponentFolder;
+use super::configuration::drift;
 use super::{lock, notes, packages};
 
 /// The longest reason for a component's state that is reported, in bytes.
@@ -59,7 +60,8 @@ pub(super) fn read_component(component: &ComponentFolder) -> (Vec<Record>, Optio
         Ok(records) => {
             let is_changing = was_changing || lock::is_held(&component.change_lock());
             let health_verdict = component.verdict();
-            let described = describe(&records, &health_verdict, is_changing);
+            let described = describe(&records, &health_verdict, is_changing)
+                .and_then(|described| drift::describe(component, &records, described));
             (records, described)
         }
         Err(error) => {

@@ -172,22 +172,29 @@ pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<()> {
 /// Starts units, after reloading systemd's configuration, because their files may have changed.
 pub(super) fn start(shell: &mut Shell, names: &[String]) -> Result<()> {
     if !names.is_empty() {
-        shell.run(
-            "systemctl daemon-reload",
-            &mut tool_command("systemctl", &["--no-ask-password", "daemon-reload"]),
-        )?;
-        // A version that crashed may have used up the unit's limit of starts, which `reset-failed` clears. The error is
-        // ignored, because the command fails for a unit that never ran.
-        let _ = shell.capture(
-            "systemctl",
-            tool_command("systemctl", &["--no-ask-password", "reset-failed", "--"]).args(names),
-        );
+        reload_manager(shell)?;
+        reset_failed(shell, names);
     }
     run_verb(shell, "start", "starting", names)
 }
 
+/// Makes systemd read the files of its units again.
+pub(super) fn reload_manager(shell: &mut Shell) -> Result<()> {
+    let mut command = tool_command("systemctl", &["--no-ask-password", "daemon-reload"]);
+    shell.run("systemctl daemon-reload", &mut command).map(drop)
+}
+
+/// Lets units start again that have crashed, and may have used up their limit of starts.
+pub(super) fn reset_failed(shell: &mut Shell, names: &[String]) {
+    // The error is ignored, because the command fails for a unit that never ran.
+    let _ = shell.capture(
+        "systemctl",
+        tool_command("systemctl", &["--no-ask-password", "reset-failed", "--"]).args(names),
+    );
+}
+
 /// Runs `systemctl VERB` for the units. `doing` is the word for it in the log, such as "stopping".
-fn run_verb(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Result<()> {
+pub(super) fn run_verb(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Result<()> {
     if names.is_empty() {
         return Ok(());
     }
@@ -261,13 +268,18 @@ impl RestartCounters {
 
 /// Returns the states of the units with these names, in the same order.
 pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>> {
+    show_properties(shell, PROPERTIES_OPTION, names)
+}
+
+/// Like [`show`], but reads the properties that `option` names, which must include `Id` and `ActiveState`.
+pub(super) fn show_properties(shell: &mut Shell, option: &str, names: &[String]) -> Result<Vec<Unit>> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
 
     let text = shell.capture(
         "systemctl show",
-        tool_command("systemctl", &["show", PROPERTIES_OPTION, "--"]).args(names),
+        tool_command("systemctl", &["show", option, "--"]).args(names),
     )?;
     parse_units(names, &text)
 }

@@ -16,7 +16,7 @@ use hearsay_control::model::component::COMPONENTS_MAX;
 use hearsay_control::model::patch;
 use hearsay_control::model::release::Release;
 use hearsay_control::model::report::Notes;
-use hearsay_control::model::step::{MemberRules, Ticket};
+use hearsay_control::model::step::{MemberRules, Target, Ticket};
 use rustix::fs::syncfs;
 use rustix::io::retry_on_intr;
 use rustix::process::getpid;
@@ -50,6 +50,7 @@ pub(super) struct ComponentSite {
     locks: Vec<File>,
     /// The server's rules for the members of services on this host.
     member_rules: MemberRules,
+    follows_canaries: bool,
     /// The members whose restart the release asks for, and that the installer has yet to restart.
     stale_members: Vec<HostMember>,
 }
@@ -76,12 +77,20 @@ impl ComponentSite {
             started_at: Instant::now(),
             locks: Vec::new(),
             member_rules: MemberRules::default(),
+            follows_canaries: false,
             stale_members: Vec::new(),
         }
     }
 
     pub(super) fn with_member_rules(self, member_rules: MemberRules) -> Self {
         Self { member_rules, ..self }
+    }
+
+    pub(super) fn with_target(self, target: &Target) -> Self {
+        Self {
+            follows_canaries: target.follows_canaries,
+            ..self.with_member_rules(target.members.clone())
+        }
     }
 
     /// Returns the members of services that this step has to respect.
@@ -261,6 +270,10 @@ impl Surroundings for ComponentSite {
             .is_some_and(|order| OrderFolder::new(&Machine, order.clone()).is_cancelled())
     }
 
+    fn follows_canaries(&self) -> bool {
+        self.follows_canaries
+    }
+
     async fn lock(&mut self) -> Result<bool> {
         let component = &self.context.component;
         // Without a record no lock is needed, because the step fails before it changes anything.
@@ -373,7 +386,7 @@ impl Surroundings for ComponentSite {
         self.context.shell.set_time_limit(record.release.timeout);
         let kind = kind::for_release(&record.release)?;
         if !record.findings.is_identical {
-            kind.acquire_lock(&mut self.context)?;
+            kind.acquire_lock(&mut self.context, record)?;
         }
         kind.confirm_unchanged(&mut self.context, record)?;
 
@@ -445,7 +458,7 @@ impl Surroundings for ComponentSite {
 
         let kind = kind::for_release(&record.release)?;
         kind.confirm_restorable(&mut self.context, record)?;
-        kind.acquire_lock(&mut self.context)?;
+        kind.acquire_lock(&mut self.context, record)?;
 
         if let Err(error) = services::stop(&mut self.context.shell, &record.release.services) {
             self.say(&format!("warning: {error:#}"));

@@ -20,6 +20,7 @@ use tokio::process::{Child, Command};
 use tracing::{info, warn};
 
 use super::component::ComponentFolder;
+use super::configuration::drift;
 use super::members::tracker::MemberTracker;
 use super::output::one_line;
 use super::site::ComponentSite;
@@ -220,7 +221,8 @@ pub(super) fn spawn_step(verb: &str, folder: &Path, host: &str) -> std::io::Resu
         .spawn()
 }
 
-/// Checks the health of a component, and saves the verdict. It takes no lock, so that it never delays a step.
+/// Checks the health of a component, and saves the verdict and any drift. It takes no lock, so that it never delays a
+/// step.
 pub(super) fn check_health(component: &ComponentFolder) -> Result<(), Failure> {
     run_in_own_session(component, |site, component| {
         let records = component.records()?;
@@ -241,7 +243,7 @@ pub(super) fn check_health(component: &ComponentFolder) -> Result<(), Failure> {
         if verdict != old_verdict {
             component.write_verdict(&verdict)?;
         }
-        Ok(())
+        Ok(drift::search(component)?)
     })
 }
 

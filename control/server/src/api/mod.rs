@@ -7,6 +7,7 @@ mod advice;
 mod artifacts;
 mod batches;
 pub(crate) mod components;
+mod configurations;
 mod dry_run;
 mod events;
 mod fetched;
@@ -112,6 +113,7 @@ fn authenticated_routes() -> Routes {
     let module_routes = [
         advice::routes(),
         batches::routes(),
+        configurations::routes(),
         patches::routes(),
         schedules::routes(),
         secrets::routes(),
@@ -146,10 +148,12 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .with_state(app)
 }
 
-/// A middleware that reads the whole body of a request before its handler runs, except for the upload of an artifact.
+/// A middleware that reads the whole body of a request before its handler runs, except for an artifact or a folder.
 async fn read_body(request: axum::extract::Request, next: middleware::Next) -> Response {
-    if request.method() == axum::http::Method::PUT && request.uri().path().starts_with("/api/artifacts/") {
-        // An artifact is streamed instead, and only after the request's token has been checked.
+    let path = request.uri().path();
+    let is_upload = request.method() == axum::http::Method::PUT && path.starts_with("/api/artifacts/");
+    if is_upload || path.starts_with(configurations::FOLDER_ROUTES) {
+        // These are large, so they are read only after the request's token has been checked.
         return next.run(request).await;
     }
     hearsay_service::listener::read_body(request, next).await

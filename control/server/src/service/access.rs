@@ -10,6 +10,7 @@ use hearsay_control::model::digest::Digest;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::select::Select;
+use hearsay_control::model::step::Step;
 use hearsay_web::Problem;
 
 use super::{App, refusal_to_problem};
@@ -43,9 +44,10 @@ pub(crate) enum Visibility {
 
 impl Visibility {
     /// Returns whether the output of an action is hidden. Only operators may see the output of a dry run that writes a
-    /// file, because it prints the file's content.
+    /// file, or of a step that compares a configuration, because these print the contents of files.
     pub(crate) fn hides_output(self, action: &Action) -> bool {
-        self != Self::Operator && action.file().is_some_and(|file| file.dry_run)
+        let is_dry_run = action.file().is_some_and(|file| file.dry_run);
+        self != Self::Operator && (is_dry_run || action.step().is_some_and(Step::takes_delivery))
     }
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod adviser;
 pub(crate) mod artifacts;
 mod batches;
 pub(crate) mod components;
+pub(crate) mod configurations;
 pub(crate) mod fetched;
 mod files;
 pub(crate) mod history;

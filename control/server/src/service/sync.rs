@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hearsay_control::fleet::Start;
 use hearsay_control::fleet::rolled_back::{installs, is_withdrawn};
 use hearsay_control::fleet::sync::{self, Plan};
 use hearsay_control::model::job::JobId;
@@ -154,21 +155,7 @@ impl App {
             });
         }
 
-        let component = name.clone();
-        let account_name = account.name.clone();
-        let read = move |store: &Store| {
-            let updates = store.standing_updates(&component, &account_name)?;
-            let history = store.rollback_history(&component, &account_name)?;
-            Ok((store.hosts()?, updates, history, store.components()?))
-        };
-        let (hosts, updates, history, mut components) = self.read_in(ReadKind::List, read).await?;
-        components.retain(|row| row.component.name == name);
-
-        let hosts = Vec::from_iter(choose_visible_hosts(&account, &hosts, Some(&request.on))?);
-        // A ticket is a random name for the update.
-        let requester = (account.name, generate_ticket()?);
-        let planned = sync::plan(&name, &hosts, &updates, &history, &components, requester);
-        let (plan, start) = planned.map_err(refusal_to_problem)?;
+        let (plan, start) = self.plan_sync(account, &name, &request.on).await?;
         let Some(mut start) = start else {
             return Ok(SyncResponse { plan: Some(plan), update: None });
         };
@@ -185,6 +172,36 @@ impl App {
         let replayed = false;
         let started = self.submit_update(start, dry_run, replayed).await?;
         Ok(SyncResponse { plan: Some(plan), update: Some(started) })
+    }
+
+    /// Returns the plan for the hosts `on`, and the update that carries it out unless no host is lagging.
+    async fn plan_sync(
+        self: &Arc<Self>,
+        account: Account,
+        name: &str,
+        on: &Select,
+    ) -> Result<(Plan, Option<Start>), Problem> {
+        let component = name.to_owned();
+        let account_name = account.name.clone();
+        let read = move |store: &Store| {
+            let updates = store.standing_updates(&component, &account_name)?;
+            let history = store.rollback_history(&component, &account_name)?;
+            Ok((store.hosts()?, updates, history, store.components()?))
+        };
+        let (hosts, updates, history, mut components) = self.read_in(ReadKind::List, read).await?;
+        components.retain(|row| row.component.name == name);
+
+        let hosts = choose_visible_hosts(&account, &hosts, Some(on))?;
+        if updates
+            .first()
+            .is_some_and(|newest| newest.update.release.is_configuration())
+        {
+            return self.plan_configuration_sync(account.name, name, hosts).await;
+        }
+
+        // A ticket is a random name for the update.
+        let requester = (account.name, generate_ticket()?);
+        sync::plan(name, &Vec::from_iter(hosts), &updates, &history, &components, requester).map_err(refusal_to_problem)
     }
 
     /// Checks that the artifact of a release is still stored, and drops the files of its previous versions that are

@@ -200,6 +200,11 @@ impl App {
         key: Option<&str>,
         dry_run: bool,
     ) -> Result<StartedUpdate, Problem> {
+        if update.release.is_configuration() {
+            let detail = "`kind` is configuration, which needs a folder: use `hearsay apply`";
+            return Err(Problem::new(400, "not valid", detail).at("kind"));
+        }
+
         let hash_of = |update: &NewUpdate| secret::hash(&serde_json::to_string(update).unwrap_or_default());
         let mut key = key.map(|key| (key.to_owned(), hash_of(&update)));
         let former_hash = hash_of(&update.clone().with_former_defaults());

@@ -16,7 +16,7 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use ring::hmac::{self, HMAC_SHA256};
 use ring::rand::{SystemRandom, generate};
 
-use super::{Result, StoreError};
+use super::{Result, Store, StoreError};
 
 /// The folder that holds the keys, relative to the data folder.
 pub(crate) const KEYS_FOLDER: &str = "database-keys";
@@ -131,12 +131,16 @@ impl DatabaseKeys {
     }
 
     pub(super) fn encrypt(&self, text: &str) -> Result<String> {
-        self.seal(text, |_| random_bytes())
+        self.seal(self.current_id.as_deref(), text, |_| random_bytes())
     }
 
     /// Encrypts deterministically: equal texts give equal values, which an SQL statement can compare.
     pub(super) fn encrypt_deterministic(&self, text: &str) -> Result<String> {
-        self.seal(text, |key| {
+        self.encrypt_deterministic_with(self.current_id.as_deref(), text)
+    }
+
+    fn encrypt_deterministic_with(&self, id: Option<&str>, text: &str) -> Result<String> {
+        self.seal(id, text, |key| {
             let tag = hmac::sign(&key.nonce_key, text.as_bytes());
             Ok(*tag.as_ref().first_chunk().expect("SHA-256 is longer than a nonce"))
         })
@@ -150,10 +154,15 @@ impl DatabaseKeys {
         tag.map_or_default(|tag| hex::encode(&tag.as_ref()[..FINGERPRINT_BYTES]))
     }
 
-    /// Encrypts `text` with the current key, and with the nonce that `nonce` returns.
-    fn seal(&self, text: &str, nonce: impl FnOnce(&EncryptionKey) -> Result<[u8; NONCE_LEN]>) -> Result<String> {
-        let current = self.current_id.as_ref().and_then(|id| self.keys.get_key_value(id));
-        let (id, key) = current.context("this connection has no key to encrypt with")?;
+    /// Encrypts `text` with the key `id`, and with the nonce that `nonce` returns.
+    fn seal(
+        &self,
+        id: Option<&str>,
+        text: &str,
+        nonce: impl FnOnce(&EncryptionKey) -> Result<[u8; NONCE_LEN]>,
+    ) -> Result<String> {
+        let key = id.and_then(|id| self.keys.get_key_value(id));
+        let (id, key) = key.context("this connection has no key to encrypt with")?;
 
         let nonce = nonce(key)?;
         let mut bytes = text.as_bytes().to_vec();
@@ -191,6 +200,25 @@ impl DatabaseKeys {
 /// Splits an encrypted value into the ID of its key and the base64 part. Returns `None` for an unencrypted value.
 fn split_encrypted(value: &str) -> Option<(&str, &str)> {
     value.strip_prefix(ENCRYPTED_PREFIX)?.split_once(':')
+}
+
+impl Store {
+    /// Encrypts the content of a file that is kept beside the database. Equal texts give equal files.
+    pub(crate) fn encrypt_file(&self, text: &str) -> Result<String> {
+        // Only the keys that the database lists get into a backup.
+        let ids = self.0.key_ids()?;
+        let newest = ids.iter().rfind(|id| self.0.keys.has(id));
+        self.0.keys.encrypt_deterministic_with(newest.map(String::as_str), text)
+    }
+
+    pub(crate) fn decrypt_file(&self, content: String) -> Result<String> {
+        self.0.keys.decrypt(content)
+    }
+
+    /// Returns a short text that is equal for equal texts, and that reveals nothing of them.
+    pub(crate) fn fingerprint(&self, text: &str) -> String {
+        self.0.keys.fingerprint(text)
+    }
 }
 
 #[cfg(test)]

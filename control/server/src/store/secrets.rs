@@ -120,7 +120,7 @@ impl Store {
     }
 
     /// Returns all secrets by name, with the values whose keys are present.
-    pub(super) fn secrets_with_values(&self) -> Result<BTreeMap<String, Secret>> {
+    pub(crate) fn secrets_with_values(&self) -> Result<BTreeMap<String, Secret>> {
         let read = |row: &SqlRow| {
             let secret = Secret {
                 clusters: read_json(row, 1)?,

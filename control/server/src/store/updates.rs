@@ -2,6 +2,8 @@
 //!
 //! An update is a row of the table `rollout`. A patch is stored as an update with the name `patch::NAME`.
 
+use std::collections::BTreeSet;
+
 use anyhow::anyhow;
 use hearsay_control::engine::SavedJob;
 use hearsay_control::fleet::rolled_back::is_withdrawn;
@@ -17,6 +19,9 @@ use super::accounts::{cluster_of_host, sees_all, sees_host};
 use super::database::{Database, Result, SqlRow, StoreError, params};
 use super::rows::{read_json, read_u64, sql_int, to_json, upsert, write_event};
 use super::{Store, batches};
+
+/// The number of successful updates of a configuration to which a rollback may lead back, even if they are not standing.
+const RECENT_UPDATES_MAX: u32 = 20;
 
 /// The query parameters that select the updates of a list.
 #[derive(Debug, Default, serde::Deserialize)]
@@ -225,6 +230,35 @@ impl Store {
     /// Returns the standing updates of a component of which an account sees all hosts, the newest first.
     pub(crate) fn standing_updates(&self, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
         self.visible_updates(&format!("name = ?1 AND {IS_STANDING}"), name, account)
+    }
+
+    /// Returns the numbers of a component's updates that are standing, or among its newest successful ones, whoever may
+    /// see them. The newest comes first.
+    pub(crate) fn recent_successes(&self, name: &str) -> Result<Vec<JobId>> {
+        let sql = format!(
+            "SELECT id FROM rollout WHERE name = ?1 AND (id IN (
+               SELECT id FROM rollout WHERE name = ?1 AND state = 'SUCCESSFUL' ORDER BY id DESC LIMIT {RECENT_UPDATES_MAX}
+             ) OR {IS_STANDING}) ORDER BY id DESC"
+        );
+        self.query_all(&sql, params![name], |row| read_u64(row, 0))
+    }
+
+    /// Returns the updates of a component that have succeeded, and were then rolled back, whoever may see them.
+    pub(crate) fn withdrawn_updates(&self, name: &str) -> Result<Vec<SavedUpdate>> {
+        let sql = "SELECT id FROM rollout WHERE name = ?1 AND content NOT LIKE '%\"succeeded_at\":null%'
+                   AND state IN ('ROLLING_BACK', 'ROLLED_BACK', 'ROLLBACK_INCOMPLETE', 'INCONSISTENT')";
+        let mut updates = self.updates_by_id(self.query_all(sql, params![name], |row| read_u64(row, 0))?)?;
+        updates.retain(is_withdrawn);
+        Ok(updates)
+    }
+
+    /// Returns the hosts of the updates of a component that have not ended.
+    pub(crate) fn hosts_in_open_updates(&self, name: &str) -> Result<BTreeSet<String>> {
+        let sql = "SELECT host FROM rollout JOIN rollout_host ON rollout_id = id WHERE name = ?1 AND ended_at IS NULL";
+        Ok(self
+            .query_all(sql, params![name], |row| row.get(0))?
+            .into_iter()
+            .collect())
     }
 
     /// Returns the updates of the component `name`, and the patches of a package of that name, that were rolled back on

@@ -308,7 +308,7 @@ mod tests {
         let defaults = json!({
             "format": 3, "old_secret": null, "schedules": [], "backoff": "quick", "set_aside": true,
             "events": ["job.failed", "batch.failed", "update.rollback", "update.incomplete", "component.unhealthy",
-                       "host.lost", "host.cloned", "schedule.skipped"],
+                       "component.drifted", "host.lost", "host.cloned", "schedule.skipped"],
             "disabled": null, "resumed_at": null,
         });
         for (field, value) in defaults.as_object().unwrap() {

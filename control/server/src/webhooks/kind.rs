@@ -20,6 +20,9 @@ pub(crate) enum WebhookEventKind {
     Incomplete,
     #[serde(rename = "component.unhealthy")]
     Unhealthy,
+    /// A thing that a configuration manages has changed.
+    #[serde(rename = "component.drifted")]
+    Drifted,
     #[serde(rename = "host.lost")]
     HostLost,
     /// Two machines have used the key of a host.
@@ -44,12 +47,13 @@ pub(crate) enum WebhookEventKind {
 
 impl WebhookEventKind {
     /// The kinds that a webhook gets if it names none. Receivers treat them as alerts, so good news is not among them.
-    pub(super) const DEFAULTS: [Self; 8] = [
+    pub(super) const DEFAULTS: [Self; 9] = [
         Self::JobFailed,
         Self::BatchFailed,
         Self::Rollback,
         Self::Incomplete,
         Self::Unhealthy,
+        Self::Drifted,
         Self::HostLost,
         Self::HostCloned,
         Self::Skipped,
@@ -62,6 +66,7 @@ impl WebhookEventKind {
             Self::Rollback => "update.rollback",
             Self::Incomplete => "update.incomplete",
             Self::Unhealthy => "component.unhealthy",
+            Self::Drifted => "component.drifted",
             Self::HostLost => "host.lost",
             Self::HostCloned => "host.cloned",
             Self::Skipped => "schedule.skipped",

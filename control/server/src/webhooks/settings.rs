@@ -225,7 +225,11 @@ impl Webhook {
     /// Converts a webhook of an earlier format, in which one refused message blocked all later ones unless its admin
     /// had known the option. If it has all alerts of that time, it gets today's.
     pub(crate) fn with_defaults_of_format_3(mut self) -> Self {
-        let later = [WebhookEventKind::Incomplete, WebhookEventKind::HostCloned];
+        let later = [
+            WebhookEventKind::Incomplete,
+            WebhookEventKind::Drifted,
+            WebhookEventKind::HostCloned,
+        ];
         if WebhookEventKind::DEFAULTS
             .iter()
             .all(|kind| self.events.contains(kind) || later.contains(kind))

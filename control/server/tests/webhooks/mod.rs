@@ -361,3 +361,47 @@ async fn the_alert_about_a_scheduled_job_names_it_and_its_schedule() {
     assert_eq!(body["data"]["page"], "/#/jobs/1");
     server.end().await;
 }
+
+#[tokio::test]
+async fn drift_is_told_once_with_its_thing_its_host_and_its_time() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let mut receiver = MockReceiver::start(204).await;
+    let new = json!({ "name": "chat", "url": receiver.url });
+    let (_, added) = client.send("POST", "/api/webhooks", &[], &new).await;
+
+    let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
+    agent.enrol().await.unwrap();
+    let session = agent.open_session(0, &[]).await.unwrap();
+    let file = json!({ "thing": "file /etc/motd", "change": "content differs", "since": 60_000 });
+    let unit = json!({ "thing": "unit web", "change": "is not running", "since": 120_000 });
+    for drift in [json!([file]), json!([file]), json!([file, unit])] {
+        let component =
+            json!({ "name": "fleet", "version": "1", "state": "healthy", "fingerprint": "f", "drift": drift });
+        let facts = json!({ "components": [component] });
+        session
+            .send(hearsay_control::session::FromHost::Facts(facts.to_string()))
+            .await;
+    }
+
+    let first = receiver.next_request("").await;
+    let second = receiver.next_request(&first.1["webhook-id"]).await;
+    let [first, second] = [first, second].map(|request| verify_signature(&added["secret"], &request));
+    assert_eq!(
+        first["text"],
+        "The configuration fleet has drifted on h1: file /etc/motd: content differs, since 1970-01-01 00:01:00 UTC"
+    );
+    assert!(
+        second["text"]
+            .as_str()
+            .unwrap()
+            .contains("h1: unit web: is not running"),
+        "{second}"
+    );
+    assert_eq!(
+        (&second["type"], &second["data"]["drift"]),
+        (&json!("component.drifted"), &json!([file, unit]))
+    );
+    server.end().await;
+}

@@ -3,6 +3,7 @@
 
 use hearsay_control::model::action::Action;
 use hearsay_control::model::options::{HostOptions, Work};
+use hearsay_control::model::step::Step;
 use hearsay_control::session::Order;
 
 use super::Verdict;
@@ -24,6 +25,8 @@ pub(in super::super) fn host_options(action: &Action) -> HostOptions {
 /// Checks that an order that the server sends has the options that belong to its action.
 pub(in super::super) fn check_order_options(host: &str, order: &Order) -> Verdict {
     match Work::from_json(&order.action) {
+        // The step itself reads its delivery, and fails without one.
+        Ok(work) if work.action.step().is_some_and(Step::takes_delivery) => Ok(()),
         Ok(work) if work.options == host_options(&work.action) => Ok(()),
         _ => Err(format!(
             "order {} of {host} has other options than its stage: {}",

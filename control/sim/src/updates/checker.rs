@@ -9,6 +9,7 @@
 //! - `fixed`: all hosts of an update or a patch install the same version.
 //! - `leader`: the host of a service's leader installs after the other hosts of that service.
 //! - `members`: no step succeeds after its update has broken a member of a service that was serving.
+//! - `units`: after a configuration or its restore, a unit has read the files, and runs if it did before.
 //! - `reboot`: a successful patch has rebooted the hosts that needed it, and no patch reboots a host twice.
 
 use std::collections::BTreeMap;
@@ -126,6 +127,12 @@ impl UpdateChecker {
                 return Err((
                     "members",
                     format!("update {id} has broken the member on {host}, and goes on"),
+                ));
+            }
+            MachineEvent::UnitLeftBehind => {
+                return Err((
+                    "units",
+                    format!("update {id} has left the unit on {host} stopped, or with other files"),
                 ));
             }
             MachineEvent::FileWritten(version) => {

@@ -1,16 +1,18 @@
 //! The simulated users of updates and patches. At random, they start them, extend them to more hosts, cancel them and
 //! roll them back.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hearsay_control::engine;
 use hearsay_control::fleet::{Request, Start};
+use hearsay_control::model::configuration::{Deliveries, Refresh};
 use hearsay_control::model::patch::{Choice, RebootRule};
 use hearsay_control::model::release::{Kind, Release};
 use hearsay_control::model::spec::Parallel;
 use hearsay_control::model::update::{NewUpdate, State};
 
-use super::COMPONENT_NAME;
+use super::{COMPONENT_NAME, configuration};
 use crate::world::World;
 
 impl World {
@@ -52,7 +54,7 @@ impl World {
         let draw = &mut self.context.draw;
         let ticket = draw.below(u64::MAX);
         let last = self.server.store.updates.updates.values().next_back();
-        let is_patch = draw.chance(25);
+        let is_patch = !self.has_configuration && draw.chance(25);
         // Few updates succeed, so those are repeated more often.
         let repeat_percent = if last.is_some_and(|last| last.state == State::Successful) {
             70
@@ -96,6 +98,11 @@ impl World {
         let mut release = if is_patch {
             let reboot = draw.pick(&[None, None, Some(RebootRule::Needed), Some(RebootRule::Always)]);
             Release::of_patch(Choice { reboot, ..Choice::default() })
+        } else if self.has_configuration {
+            Release {
+                artifact: Some([0; 32].into()),
+                ..Release::new(COMPONENT_NAME, &version, Kind::Configuration)
+            }
         } else {
             Release::new(COMPONENT_NAME, &version, Kind::Apt)
         };
@@ -107,7 +114,7 @@ impl World {
         }
         release.soak = Duration::from_secs(draw.below(4));
         release.timeout = Duration::from_secs(40);
-        release.no_rollback = draw.chance(5);
+        release.no_rollback = !self.has_configuration && draw.chance(5);
         // A forced release is installed even on hosts that have it already, or whose version is uncertain.
         release.force = draw.chance(30);
 
@@ -123,6 +130,34 @@ impl World {
         update.ignore_services = self.ensemble.is_some() && draw.chance(10);
         // This is the number of hosts that are changed at once, and 0 means all.
         update.parallel = Some(Parallel::Hosts(draw.below(4) as u32));
-        Start::new(who, update, ticket.into())
+
+        let deliveries = self.draw_deliveries(&version);
+        Start {
+            deliveries,
+            ..Start::new(who, update, ticket.into())
+        }
+    }
+
+    /// Returns what the hosts get of a configuration, if the run has one. Its files may fail their check on one host.
+    fn draw_deliveries(&mut self, version: &str) -> Deliveries {
+        if !self.has_configuration {
+            return Deliveries::new();
+        }
+
+        let draw = &mut self.context.draw;
+        if draw.chance(15) {
+            let host = &self.hosts[draw.below(self.hosts.len() as u64) as usize];
+            let site = &host.machine.borrow().update_site;
+            site.software_mut()
+                .configured
+                .rejected_versions
+                .insert(version.to_owned());
+        }
+
+        let delivery = configuration::delivery(version, draw.pick(&[Refresh::Reload, Refresh::Restart]));
+        self.hosts
+            .iter()
+            .map(|host| (host.name.clone(), Arc::clone(&delivery)))
+            .collect()
     }
 }

@@ -79,7 +79,8 @@ impl UpdateSite {
         self.running.is_empty() && self.software().scripts.is_empty()
     }
 
-    pub(in super::super) fn start_step(&mut self, mark: &str, step: Step) {
+    /// Starts a step with its standard input, which only the preparation of a configuration has.
+    pub(in super::super) fn start_step(&mut self, mark: &str, step: Step, input: Option<Vec<u8>>) {
         let (name, order) = match &step {
             Step::Prepare(ticket, release) => (&release.name, (ticket.clone(), MemberRules::default())),
             Step::Install(target)
@@ -92,6 +93,8 @@ impl UpdateSite {
         };
 
         let mut process = StepProcess::new(&self.software, mark, name, Some(order));
+        process.delivery = input.map(|json| serde_json::from_slice(&json).expect("the server sends a delivery"));
+        process.follows_canaries = matches!(&step, Step::Install(target) if target.follows_canaries);
         let work = async move {
             let (target, event) = match step {
                 Step::Prepare(ticket, release) => return installer::prepare(&mut process, &ticket, &release).await,
@@ -258,6 +261,9 @@ impl UpdateSite {
 
         // A running service carries the mark of the step that started it, or `boot`.
         software.service = software.version().map(|_| "boot".to_owned());
+        if software.is_configuration {
+            software.boot_unit();
+        }
 
         if let Some(member) = &software.member {
             member.take_down(MemberState::Stopped);
@@ -268,6 +274,7 @@ impl UpdateSite {
     /// Deletes the installer's records, as when the agent's data folder is lost. The software stays installed.
     pub(in super::super) fn lose_records(&self) {
         self.software_mut().records.clear();
+        self.software_mut().lose_journals();
     }
 
     /// Returns what the agent reports to the server about its member of a service.

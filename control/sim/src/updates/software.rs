@@ -10,6 +10,7 @@ use hearsay_control::model::step::Ticket;
 use hearsay_seeds::RandomStream;
 
 use super::COMPONENT_NAME;
+use super::configuration::Configured;
 use super::ensemble::{LocalMember, MemberState, StopCause};
 
 /// The longest time that a member needs to start.
@@ -41,6 +42,8 @@ pub(super) enum MachineEvent {
     Rebooted,
     /// A step ended with success, although its update has broken a member that was serving.
     BrokenMemberAccepted,
+    /// A step has changed the files of a configuration, and has left its unit stopped or with other files.
+    UnitLeftBehind,
 }
 
 /// A maintainer script, which writes the second file. It outlives a killed step.
@@ -66,6 +69,9 @@ pub(super) struct Software {
     /// is not running.
     pub(super) service: Option<String>,
     pub(super) scripts: Vec<Script>,
+    /// True once the software is known to be a configuration.
+    pub(super) is_configuration: bool,
+    pub(super) configured: Configured,
     /// The version to which a patch would upgrade.
     pub(super) offered_version: String,
     /// The plan and the notes of the update whose step has last written any.
@@ -99,6 +105,8 @@ impl Software {
             synced: FileVersions::default(),
             service: None,
             scripts: Vec::new(),
+            is_configuration: false,
+            configured: Configured::default(),
             offered_version: "0".to_owned(),
             report: None,
             broken_versions: BTreeSet::new(),

@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use hearsay_control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings};
+use hearsay_control::model::configuration::Delivery;
 use hearsay_control::model::patch::{RebootRule, Upgrade};
 use hearsay_control::model::release::Release;
 use hearsay_control::model::report::{Notes, Plan};
 use hearsay_control::model::step::{MemberRules, Ticket};
 
-use super::COMPONENT_NAME;
 use super::ensemble::{LocalMember, StopCause};
 use super::software::{FileVersions, MachineEvent, Script, Software};
+use super::{COMPONENT_NAME, configuration};
 
 /// The process of one step.
 pub(super) struct StepProcess {
@@ -26,6 +27,9 @@ pub(super) struct StepProcess {
     /// The ticket of the step's update. It is `None` for a restore that the agent has begun by itself.
     ticket: Option<Ticket>,
     rules: MemberRules,
+    /// What the server has sent for the preparation of a configuration.
+    pub(super) delivery: Option<Delivery>,
+    pub(super) follows_canaries: bool,
     /// The ensemble's count of changes when this step last asked about the member.
     known_change_count: Option<u64>,
     /// True if the member has passed this step's last check.
@@ -55,6 +59,8 @@ impl StepProcess {
             name: name.to_owned(),
             ticket,
             rules: rules.unwrap_or_default(),
+            delivery: None,
+            follows_canaries: false,
             known_change_count: None,
             has_seen_member_serve: false,
             is_member_stale: false,
@@ -111,7 +117,7 @@ impl StepProcess {
     }
 
     /// Yields once, so that other processes and faults can intervene, and then calls `operation` on the software.
-    async fn with_software<T>(&self, operation: impl FnOnce(&mut Software) -> T) -> T {
+    pub(super) async fn with_software<T>(&self, operation: impl FnOnce(&mut Software) -> T) -> T {
         let mut has_paused = false;
         poll_fn(|_| {
             if std::mem::replace(&mut has_paused, true) {
@@ -125,7 +131,11 @@ impl StepProcess {
     }
 
     /// Works like [`with_software`](Self::with_software), but fails at random without calling `operation`.
-    async fn try_with_software<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T> {
+    pub(super) async fn try_with_software<T>(
+        &self,
+        what: &str,
+        operation: impl FnOnce(&mut Software) -> T,
+    ) -> Result<T> {
         let attempt = |software: &mut Software| {
             let fails = software.draw.chance(software.failure_percent);
             (!fails).then(|| operation(software))
@@ -137,7 +147,10 @@ impl StepProcess {
 
     async fn start_service(&self) {
         self.with_software(|software| {
-            software.service = software.version().map(|_| self.mark.clone());
+            // A configuration controls its unit itself.
+            if !software.is_configuration {
+                software.service = software.version().map(|_| self.mark.clone());
+            }
             if !self.is_member_stale {
                 software.start_member();
             }
@@ -178,6 +191,10 @@ impl Surroundings for StepProcess {
 
     fn is_cancelled(&self) -> bool {
         self.software.borrow().cancelled.contains(&self.mark)
+    }
+
+    fn follows_canaries(&self) -> bool {
+        self.follows_canaries
     }
 
     async fn lock(&mut self) -> Result<bool> {
@@ -237,6 +254,12 @@ impl Surroundings for StepProcess {
             }
 
             findings.details = serde_json::json!({ "old": software.files, "new": planned });
+            if let Some(delivery) = &self.delivery {
+                software.is_configuration = true;
+                findings.is_identical = software.matches(&release.version) && !release.force;
+                findings.is_inert = findings.is_identical;
+                findings.details["manifest"] = serde_json::json!(delivery.manifest);
+            }
             software
                 .events
                 .push((ticket.clone(), MachineEvent::Prepared(software.files.clone())));
@@ -249,10 +272,10 @@ impl Surroundings for StepProcess {
         Ok(())
     }
 
-    /// Fails if the files have changed since the update was prepared.
+    /// Fails if the files have changed since the update was prepared. A configuration compares them again instead.
     async fn confirm(&mut self, record: &Record) -> Result<()> {
         let is_same = self.with_software(|software| software.files == old_files(record)).await;
-        if is_same {
+        if is_same || record.release.is_configuration() {
             Ok(())
         } else {
             Err(anyhow!("the version has changed"))
@@ -270,7 +293,12 @@ impl Surroundings for StepProcess {
         let version = &new_version(record).unwrap_or_default();
         let mark = &self.mark.clone();
         self.with_software(|software| {
-            software.service = None;
+            if record.release.is_configuration() {
+                let event = MachineEvent::Prepared(software.files.clone());
+                software.events.push((ticket.clone(), event));
+            } else {
+                software.service = None;
+            }
             software
                 .events
                 .push((ticket.clone(), MachineEvent::InstallStarted(mark.clone())));
@@ -278,6 +306,12 @@ impl Surroundings for StepProcess {
         .await;
         self.owe_member(ticket);
         self.disturb_member();
+
+        if record.release.is_configuration() {
+            configuration::install(self, record).await?;
+            self.start_service().await;
+            return Ok(());
+        }
 
         self.try_with_software("unpack", |software| {
             software.files[0] = Some(version.clone());
@@ -334,13 +368,19 @@ impl Surroundings for StepProcess {
 
     async fn restore(&mut self, record: &Record) -> Result<()> {
         self.with_software(|software| {
-            software.service = None;
+            software.service.take_if(|_| !record.release.is_configuration());
             software
                 .events
                 .push((record.ticket.clone(), MachineEvent::RestoreStarted(self.mark.clone())));
         })
         .await;
         self.disturb_member();
+
+        if record.release.is_configuration() {
+            configuration::restore(self, record).await?;
+            self.start_service().await;
+            return Ok(());
+        }
 
         let old = old_files(record);
         let new = new_version(record);

@@ -74,6 +74,8 @@ impl UpdateTables {
             State::Successful if self.hosts(update.id).any(|row| row.rebooted) => "patches that rebooted hosts",
             State::Successful if update.release.is_patch() => "patches that succeeded",
             State::RolledBack if update.release.is_patch() => "patches that were rolled back",
+            State::Successful if update.release.is_configuration() => "configurations that succeeded",
+            State::RolledBack if update.release.is_configuration() => "configurations that were rolled back",
             State::Successful if is_widened(update) => "widened updates that succeeded",
             State::RolledBack if is_widened(update) => "widened updates that were rolled back",
             State::Successful => "updates that succeeded",

@@ -162,6 +162,9 @@ async fn poll_until_settled(client: &Client, mut text: String, is_quiet: bool) -
             if !is_quiet && !saved.update.packages.is_empty() {
                 print_line(parse::<PackageUpgrades>(&text)?.format_table());
             }
+            if !is_quiet {
+                notes::change_lines(&saved.hosts).into_iter().for_each(print_line);
+            }
         }
 
         // Hosts mostly have the same warnings, but finish preparing at different times. Waiting lets equal warnings be
@@ -238,6 +241,12 @@ fn print_changes(saved: &SavedUpdate, printed: &mut BTreeMap<String, String>) {
 /// Returns the text that describes a host's progress, or `None` if its state is not worth a line.
 fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
     let canary = if row.canary { " (canary)" } else { "" };
+    if release.is_configuration()
+        && let Some(line) = describe_configured_host(row)
+    {
+        return Some(line);
+    }
+
     let is_patch = release.is_patch();
     let version = if is_patch { "packages" } else { &release.version };
 
@@ -271,6 +280,9 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
         (HostState::Restored, None, _) => "restored: not installed".to_owned(),
         (HostState::Removed, ..) => "removed".to_owned(),
         (_, _, Some(reason)) if row.failed => format!("failed: {reason}"),
+        (HostState::Touched, ..) if release.is_configuration() => {
+            return (!row.unchanged).then(|| format!("changing{canary}"));
+        }
         (HostState::Touched, ..) if row.unchanged => format!("checking {version}{canary}"),
         (HostState::Touched, ..) => format!("installing {version}{canary}"),
         (HostState::Updated, ..) if is_patch => "patched".to_owned(),
@@ -278,6 +290,19 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
         (HostState::Updated, ..) => format!("installed {version}"),
         _ => return None,
     })
+}
+
+/// Returns the text for a host of a configuration that is done, which has no version to speak of.
+fn describe_configured_host(row: &UpdateHost) -> Option<String> {
+    let text = match row.state {
+        _ if row.has_leftovers() || row.notes.declined => return None,
+        HostState::Updated if row.failed => return None,
+        HostState::Updated | HostState::Restored if row.unchanged => "unchanged",
+        HostState::Updated => "changed",
+        HostState::Restored => "restored",
+        _ => return None,
+    };
+    Some(text.to_owned())
 }
 
 /// Prints the result of a settled update, and fails unless it has reached `goal`. With `--json`, `json` holds the text

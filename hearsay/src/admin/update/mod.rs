@@ -53,6 +53,8 @@ enum UpdateCommand {
     /// see. If a patch has upgraded the package since, the hosts get the patched version. A sync only compares
     /// versions, so it repairs no unhealthy host.
     ///
+    /// For a configuration, it takes the hosts that `hearsay drift` lists as behind, and overwrites their drift too.
+    ///
     /// Versions are ordered as Debian orders them, except that 2.0-rc1 comes before 2.0 for archives, containers and
     /// drivers. A name or a commit hash never counts as newer.
     ///

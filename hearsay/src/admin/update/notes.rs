@@ -21,6 +21,15 @@ pub(super) fn warning_lines(notes: &Notes) -> Vec<String> {
         .collect()
 }
 
+/// Returns the differences that the hosts of a configuration have found, each with its hosts.
+pub(super) fn change_lines(hosts: &[UpdateHost]) -> Vec<String> {
+    group_by_line(
+        hosts
+            .iter()
+            .flat_map(|row| row.notes.changes.iter().map(|change| (&*row.host, change.clone()))),
+    )
+}
+
 /// Returns the lines about a host's condition after an update: the upgrades that a patch has left out, what a restore
 /// has and has not brought back, the units that were restarted, and any restart or reboot that is still needed.
 pub(super) fn condition_lines(row: &UpdateHost, release: &Release) -> Vec<String> {

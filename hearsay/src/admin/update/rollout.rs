@@ -107,7 +107,18 @@ impl RolloutFlags {
         body: &str,
         json: bool,
     ) -> Result<(), Error> {
-        let (text, interrupts) = self.send(client, family.api_path(), body).await?;
+        self.run_at(client, family.api_path(), body, json).await
+    }
+
+    /// Like [`run`](Self::run), but for any route that starts an update.
+    pub(in crate::admin) async fn run_at(
+        &self,
+        client: &Client,
+        path: &str,
+        body: &str,
+        json: bool,
+    ) -> Result<(), Error> {
+        let (text, interrupts) = self.send(client, path, body).await?;
         self.follow(client, text, json, interrupts).await
     }
 

@@ -164,6 +164,7 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
     let rows: Vec<_> = std::iter::once(head).chain(saved.hosts.iter().map(cells)).collect();
     output::print(output::table(&rows))?;
+    notes::change_lines(&saved.hosts).iter().try_for_each(output::print)?;
 
     let lines = saved.hosts.iter().flat_map(|row| {
         notes::warning_lines(&row.notes)

@@ -19,12 +19,13 @@ use crate::output;
 use refused::MessageChoice;
 
 /// The kinds of events that a webhook receives by default.
-const ALERTS: [&str; 8] = [
+const ALERTS: [&str; 9] = [
     "job.failed",
     "batch.failed",
     "update.rollback",
     "update.incomplete",
     "component.unhealthy",
+    "component.drifted",
     "host.lost",
     "host.cloned",
     "schedule.skipped",

@@ -7,6 +7,7 @@
 //! After an installation, the health check must pass within the time `--ready`, and keep passing for `--soak`. Later,
 //! the agent repeats it at the interval `--every`.
 
+mod declared;
 mod etc;
 mod jobs;
 mod later;

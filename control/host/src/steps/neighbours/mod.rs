@@ -75,7 +75,8 @@ impl Neighbours {
             return Ok(Self::default());
         }
 
-        let all_units = services::show_all(&mut context.shell)?;
+        let mut all_units = services::show_all(&mut context.shell)?;
+        all_units.retain(|unit| !footprint.stopped_units.iter().any(|name| unit.has_name(name)));
         let units: BTreeMap<String, NeighbourRule> = seeds.affected_units(&all_units).into_iter().collect();
 
         // Save the restart counters, so that the first health check notices a restart since now.

@@ -39,6 +39,9 @@ pub(super) struct PackageChange {
     /// True if the package is installed beside its other versions, as kernels are with RPM.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_beside: bool,
+    /// True if the update removes the package. Both `old` and `new` are then the installed version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_removal: bool,
     /// This field is unused. It is still written, because an agent of release 0.1.4 cannot read a record without it.
     #[serde(default)]
     round: u32,
@@ -48,12 +51,14 @@ pub(super) struct PackageChange {
 #[derive(Debug, Default)]
 pub(super) struct WantedPackages {
     /// Packages with the version that a user wrote, and without an architecture. Other packages from the same source
-    /// change with them where that is needed.
+    /// change with them where that is needed. An empty version leaves the choice to the manager.
     pub(super) pinned: Vec<Package>,
     /// The stored file of the only pinned package, if the user gave a file instead of using a repository.
     pub(super) file: Option<PathBuf>,
     /// Upgrades that the manager has offered.
     pub(super) offered: Vec<Package>,
+    /// The names of the packages that the same transaction removes.
+    pub(super) unwanted: Vec<String>,
 }
 
 /// One run of the package manager on stored files.
@@ -64,6 +69,8 @@ pub(super) struct Transaction {
     pub(super) removed: Vec<Package>,
     /// True if needrestart, which a hook of apt may run, is told to do nothing.
     pub(super) suspends_needrestart: bool,
+    /// True if it removes only packages that an update has added. The host has done without those, however vital they are.
+    pub(super) is_undoing: bool,
 }
 
 /// A package manager.
@@ -222,7 +229,29 @@ impl Package {
 
 impl PackageChange {
     pub(super) fn adding(new: Package) -> Self {
-        Self { old: None, new, is_beside: false, round: 0 }
+        Self {
+            old: None,
+            new,
+            is_beside: false,
+            is_removal: false,
+            round: 0,
+        }
+    }
+
+    pub(super) fn removing(installed: Package) -> Self {
+        Self {
+            old: Some(installed.clone()),
+            is_removal: true,
+            ..Self::adding(installed)
+        }
+    }
+
+    /// Returns the change from the new version to the old one, or `None` if this one adds its package.
+    pub(super) fn reversed(&self) -> Option<Self> {
+        Some(Self {
+            old: Some(self.new.clone()),
+            ..Self::adding(self.old.clone()?)
+        })
     }
 
     /// Returns the entries of `installed` that are versions of this change's package. For a package that is installed
@@ -245,10 +274,10 @@ impl PackageChange {
             .collect()
     }
 
-    /// Returns the old or the new version of the package. An added package has no old version.
+    /// Returns the old or the new version of the package. An added package has no old one, and a removed one no new.
     pub(super) fn package_at(&self, side: Side) -> Option<&Package> {
         if side == Side::New {
-            Some(&self.new)
+            Some(&self.new).filter(|_| !self.is_removal)
         } else {
             self.old.as_ref()
         }

@@ -1,10 +1,11 @@
-//! Installs and restores the updates of the kinds `apt`, `dnf` and `patch`.
+//! Installs and restores the updates of the kinds `apt`, `dnf` and `patch`, and the packages of a configuration.
 //!
 //! The prepare step lets the package manager (`manager`) choose the packages, and saves the old and the new file of
 //! each (`store`). Installing and restoring (`restore`) are then each one transaction of apt or dnf on those files, so
 //! neither depends on a repository. `etc` saves what the transaction does to the host's configuration, and restores it.
 
 mod apt;
+mod declared;
 mod dnf;
 mod etc;
 mod manager;
@@ -31,6 +32,7 @@ use super::shell::is_on_path;
 use super::transaction::TransactionGuard;
 use super::{module, own, usage};
 pub(super) use apt::uses_dpkg_root;
+pub(super) use declared::{declared_versions, prepare_declared};
 use manager::{InstalledPackage, Package, PackageChange, PackageManager, Transaction, WantedPackages};
 pub(super) use patch::{read_pending, scan};
 use store::PackageStore;
@@ -50,6 +52,10 @@ struct PackageDetails {
     /// True if the release's package was only installed as a dependency before the update.
     #[serde(default)]
     was_dependency: bool,
+    /// For a configuration: the changing packages that it names, except dependencies that it removes. They take the place
+    /// of the release's own package.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    declared: Vec<String>,
 }
 
 /// Returns the implementation for the chosen package manager, or for this host's own if none was chosen.
@@ -74,8 +80,9 @@ pub(super) fn system_manager() -> Result<ManagerName> {
 /// Returns whether an update replaces the agent's program.
 pub(super) fn changes_hearsay(record: &Record) -> bool {
     let includes_hearsay = |details: PackageDetails| details.changes.iter().any(|change| change.new.name == "hearsay");
+    let is_of_many = record.release.is_patch() || record.release.is_configuration();
     record.release.is_hearsay()
-        || record.release.is_patch() && read_details(record).is_ok_and(includes_hearsay) && own::runs_in_agent_unit()
+        || is_of_many && read_details(record).is_ok_and(includes_hearsay) && own::runs_in_agent_unit()
 }
 
 impl Packages {
@@ -94,14 +101,13 @@ impl Packages {
     /// Returns the transaction that installs the stored new files of the changes.
     fn install_transaction(&self, context: &StepContext, record: &Record, changes: &[PackageChange]) -> Transaction {
         let store = PackageStore::new(self.0, context, &record.ticket);
-        let installed = changes
-            .iter()
-            .map(|change| (change.new.clone(), store.file(Side::New, &change.new)))
-            .collect();
+        let (removals, others): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.is_removal);
+        let with_file = |change: &PackageChange| (change.new.clone(), store.file(Side::New, &change.new));
         Transaction {
-            installed,
-            removed: Vec::new(),
+            installed: others.into_iter().map(with_file).collect(),
+            removed: removals.into_iter().map(|change| change.new.clone()).collect(),
             suspends_needrestart: record.release.no_needrestart,
+            is_undoing: false,
         }
     }
 
@@ -188,7 +194,7 @@ impl Packages {
         let wanted = WantedPackages {
             pinned: vec![Package::new(&new.name, &new.version, "")],
             file: given.map(|package| store.file(Side::New, &package)),
-            offered: Vec::new(),
+            ..WantedPackages::default()
         };
         // `fill_new` lets the manager choose the changes, and stores their new files. `fill_old` stores the old ones.
         let may_refresh = true;
@@ -213,7 +219,12 @@ impl Packages {
         Ok(build_findings(
             previous,
             is_identical,
-            &PackageDetails { changes, module, was_dependency },
+            &PackageDetails {
+                changes,
+                module,
+                was_dependency,
+                declared: Vec::new(),
+            },
         ))
     }
 
@@ -224,10 +235,10 @@ impl Packages {
             .is_some_and(|names| !names.contains(&new.name))
     }
 
-    /// Marks the release's own package as a dependency, or as requested. A patch has no package of its own, so nothing
-    /// is marked.
+    /// Marks the release's own package as a dependency, or as requested. A patch or a configuration has no package of
+    /// its own, so nothing is marked.
     fn mark_own_package(&self, context: &mut StepContext, release: &Release, is_dependency: bool) -> Result<()> {
-        if release.is_patch() {
+        if release.is_patch() || release.is_configuration() {
             return Ok(());
         }
 
@@ -268,7 +279,7 @@ impl UpdateKind for Packages {
         Ok(findings)
     }
 
-    fn acquire_lock(&self, context: &mut StepContext) -> Result<()> {
+    fn acquire_lock(&self, context: &mut StepContext, _: &Record) -> Result<()> {
         // Jobs come first, because one of them may need the package manager to end.
         if context.transaction.is_none() {
             context.transaction = Some(TransactionGuard::begin(context));
@@ -301,9 +312,11 @@ impl UpdateKind for Packages {
     }
 
     fn footprint(&self, context: &mut StepContext, record: &Record) -> Result<Footprint> {
-        let installed = self
-            .0
-            .installed_versions(context, &read_details::<PackageDetails>(record)?.changes)?;
+        // The daemons of a package that is removed are meant to stop.
+        let PackageDetails { mut changes, .. } = read_details(record)?;
+        changes.retain(|change| !change.is_removal);
+
+        let installed = self.0.installed_versions(context, &changes)?;
         let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
         let paths = if packages.is_empty() || uses_dpkg_root() {
             String::new()
@@ -319,13 +332,14 @@ impl UpdateKind for Packages {
             .filter(is_file)
             .map(|path| usage::without_usr_prefix(path).to_owned())
             .collect();
-        Ok(Footprint { files, folders: Vec::new() })
+        Ok(Footprint { files, ..Footprint::default() })
     }
 
     fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {
-        let PackageDetails { changes, .. } = read_details(record)?;
+        let details: PackageDetails = read_details(record)?;
+        let changes = &details.changes;
 
-        let transaction = self.install_transaction(context, record, &changes);
+        let transaction = self.install_transaction(context, record, changes);
         if record.release.no_rollback {
             context.transaction = None;
             self.0.run(context, &transaction)?;
@@ -333,15 +347,16 @@ impl UpdateKind for Packages {
             let etc_copy = PackageStore::new(self.0, context, &record.ticket).etc_copy();
             etc_copy.record(context, |context| self.0.run(context, &transaction))?;
         }
-        self.ensure_at_side(context, &changes, Side::New)?;
+        self.ensure_at_side(context, changes, Side::New)?;
 
         let is_dependency = false;
         self.mark_own_package(context, &record.release, is_dependency)?;
+        self.mark_declared(context, &details, Side::New)?;
         // This file records that the added packages are marked as dependencies. The error is ignored. Without the file,
         // a restore with dnf removes the added packages even if somebody has requested them since.
         let _ = std::fs::write(PackageStore::new(self.0, context, &record.ticket).marked_file(), "");
 
-        tracked::update_recorded_versions(self.0, context, &changes, Side::New)?;
+        tracked::update_recorded_versions(self.0, context, changes, Side::New)?;
         if let Some(name) = &record.release.module {
             module::reload(&mut context.shell, name)?;
         }
@@ -387,16 +402,17 @@ impl UpdateKind for Packages {
     }
 
     fn restore(&self, context: &mut StepContext, record: &Record) -> Result<()> {
-        let PackageDetails { module, was_dependency, .. } = read_details(record)?;
+        let details: PackageDetails = read_details(record)?;
         let undone = self.restore_packages(context, record)?;
-        if was_dependency {
+        if details.was_dependency {
             self.mark_own_package(context, &record.release, true)?;
         }
+        self.mark_declared(context, &details, Side::Old)?;
 
         tracked::update_recorded_versions(self.0, context, &undone, Side::Old)?;
         PackageStore::new(self.0, context, &record.ticket).update_pool(context, &undone, Side::Old);
         if let Some(name) = &record.release.module {
-            module::restore(&mut context.shell, name, module.as_ref())?;
+            module::restore(&mut context.shell, name, details.module.as_ref())?;
         }
         Ok(())
     }

@@ -274,6 +274,7 @@ impl Packages {
             versions.peek().is_some() && versions.all(|found| is_newer(self.0.kind(), version, &found.package.version))
         };
         Ok(WantedPackages {
+            unwanted: Vec::new(),
             pinned: choice
                 .pinned()
                 .filter(is_upgrade)

@@ -159,7 +159,7 @@ impl Packages {
         let installed = self.0.installed_versions(context, changes)?;
         let removed = changes
             .iter()
-            .filter(|change| change.matching_installed(&installed).is_empty());
+            .filter(|change| !change.is_removal && change.matching_installed(&installed).is_empty());
 
         for old in removed.filter_map(|change| change.old.as_ref()) {
             context.warn(&format!(
@@ -183,13 +183,18 @@ impl Packages {
         let store = PackageStore::new(self.0, context, &record.ticket);
         let mut transaction = Transaction {
             suspends_needrestart: record.release.no_needrestart,
+            is_undoing: true,
             ..Transaction::default()
         };
         for change in changes {
             match &change.old {
                 // If the update reinstalled the same version, the old file is installed anyway, because two files of
                 // one version may differ.
-                Some(old) if is_whole || *old == change.new || !change.is_at(Side::Old, &installed) => {
+                Some(old)
+                    if is_whole
+                        || change.package_at(Side::New) == Some(old)
+                        || !change.is_at(Side::Old, &installed) =>
+                {
                     transaction.installed.push((old.clone(), store.file(Side::Old, old)));
                 }
                 Some(_) => {}
@@ -210,8 +215,13 @@ impl Packages {
         context: &mut StepContext,
         record: &Record,
     ) -> Result<(Vec<PackageChange>, Vec<KeptPackage>)> {
-        let PackageDetails { mut changes, .. } = read_details(record)?;
-        let name = &record.release.name;
+        let PackageDetails { mut changes, declared, .. } = read_details(record)?;
+        // A configuration may have the name of one of its packages by chance.
+        let name = if record.release.is_configuration() {
+            ""
+        } else {
+            &record.release.name
+        };
         let store = PackageStore::new(self.0, context, &record.ticket);
 
         // A repeated restore considers only the packages that the first one left, because somebody may have upgraded
@@ -225,7 +235,7 @@ impl Packages {
         let installed = self.0.installed_versions(context, &changes)?;
         // Added packages may get their mark as dependencies only at the end of an installation. So the list of
         // requested packages can be trusted only if the installation has finished.
-        let is_complete = changes.iter().all(|change| {
+        let is_complete = changes.iter().filter(|change| !change.is_removal).all(|change| {
             change
                 .matching_installed(&installed)
                 .iter()
@@ -238,7 +248,7 @@ impl Packages {
             (is_finished || kept_before.is_some()) && (store.marked_file().exists() || self.0.kind() == Kind::Apt);
         let has_added = changes
             .iter()
-            .any(|change| change.old.is_none() && change.new.name != *name);
+            .any(|change| change.old.is_none() && change.new.name != name);
         let requested = (is_marked && has_added)
             .then(|| self.0.requested_packages(context))
             .flatten()
@@ -256,7 +266,7 @@ impl Packages {
             let is_kernel = new.name.ends_with(&running_kernel())
                 || format!("{}.{}", new.version, new.architecture) == running_kernel();
 
-            if new.name == *name {
+            if new.name == name || declared.contains(&new.name) {
                 None
             } else if is_added && is_kernel {
                 Some("it is the running kernel: boot the old one to leave it")

@@ -177,6 +177,14 @@ impl PackageStore {
         } else {
             String::new()
         };
+        let named = names[..names.len().min(NAMED_PACKAGES_MAX)].join(", ");
+        if new.is_configuration() {
+            return anyhow!(
+                "a rollback would lack the installed {named}{more}: add a repository that has the file, or first change \
+                 the package with `hearsay update`"
+            );
+        }
+
         let exclude = if new.is_patch() {
             "leave the packages out with --exclude, "
         } else {
@@ -187,9 +195,8 @@ impl PackageStore {
             _ => ("", ". --repack cannot rebuild RPMs"),
         };
         anyhow!(
-            "a rollback would lack the installed {}{more}: give each file with --previous FILE, {repack}{exclude}or \
-             use --no-rollback{limit}",
-            names[..names.len().min(NAMED_PACKAGES_MAX)].join(", ")
+            "a rollback would lack the installed {named}{more}: give each file with --previous FILE, \
+             {repack}{exclude}or use --no-rollback{limit}"
         )
     }
 

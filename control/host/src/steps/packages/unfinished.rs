@@ -49,7 +49,12 @@ fn awaiting_restore(context: &StepContext) -> Vec<Record> {
     components
         .iter()
         .filter_map(|component| unfinished(&component.records().ok()?).cloned())
-        .filter(|record| matches!(record.release.kind, Kind::Apt | Kind::Dnf | Kind::Patch))
+        .filter(|record| {
+            matches!(
+                record.release.kind,
+                Kind::Apt | Kind::Dnf | Kind::Patch | Kind::Configuration
+            )
+        })
         .filter(|record| !record.release.no_rollback)
         .collect()
 }

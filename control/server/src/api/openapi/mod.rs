@@ -21,6 +21,7 @@ macro_rules! form {
 mod accounts;
 mod artifacts;
 mod batches;
+mod configurations;
 mod hosts;
 mod jobs;
 mod patches;
@@ -70,6 +71,7 @@ fn the_stored_document_is_current() {
     accounts::describe(&mut api);
     artifacts::describe(&mut api);
     batches::describe(&mut api);
+    configurations::describe(&mut api);
     hosts::describe(&mut api);
     jobs::describe(&mut api);
     patches::describe(&mut api);

@@ -153,7 +153,7 @@ pub(super) fn fetch(context: &mut StepContext, wanted: &WantedPackages, folder: 
 }
 
 /// Returns the packages that apt would install for the wanted ones. `preferences` replaces the host's file of pins.
-/// Fails if apt would remove a package.
+/// Fails if apt would remove a package that is not unwanted.
 fn simulate_install(
     context: &mut StepContext,
     wanted: &WantedPackages,
@@ -181,10 +181,11 @@ fn simulate_install(
         Some(file) => simulate.arg(file),
         None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(package_spec)),
     };
+    simulate.args(wanted.unwanted.iter().map(|name| format!("{name}-")));
 
     let ended = context.shell.execute("apt-get", &mut simulate, OutputMode::Captured)?;
     let Simulation { installed, removed, .. } = output::parse_simulation(&output::check_success(ended)?)?;
-    if let Some(name) = removed.first() {
+    if let Some(name) = removed.iter().find(|name| !wanted.unwanted.contains(name)) {
         return Err(removal_error(name));
     }
     Ok(installed.into_iter().map(|found| found.package).collect())
@@ -194,7 +195,7 @@ fn simulate_install(
 /// its version. apt then changes the siblings too where that is needed.
 fn sibling_pins(context: &mut StepContext, wanted: &WantedPackages) -> Result<String> {
     let mut pins = String::new();
-    for package in &wanted.pinned {
+    for package in wanted.pinned.iter().filter(|package| !package.version.is_empty()) {
         let fields = match &wanted.file {
             Some(file) => query_file(context, file, "Source: ${Source}\n")?,
             None => context.shell.capture(
@@ -294,5 +295,8 @@ fn download(context: &mut StepContext, packages: &[&Package], folder: &Path) -> 
 
 /// Returns a package as `name:architecture=version`, the form that apt takes on its command line.
 fn package_spec(package: &Package) -> String {
-    format!("{}={}", qualified_name(package), package.version)
+    match &*package.version {
+        "" => qualified_name(package),
+        version => format!("{}={version}", qualified_name(package)),
+    }
 }

@@ -29,6 +29,9 @@ const OFFLINE_SETTINGS: [&str; 10] = [
     "Dpkg::Options::=--force-confold",
 ];
 
+/// Without this variable, sudo refuses its own removal where root has no password.
+const SUDO_REMOVAL_VARIABLE: &str = "SUDO_FORCE_REMOVE";
+
 fn install_command(transaction: &Transaction, options: &[&str]) -> Command {
     let mut apt = tool_command(
         "apt-get",
@@ -37,9 +40,8 @@ fn install_command(transaction: &Transaction, options: &[&str]) -> Command {
     apt.args(COMMON_OPTIONS)
         .args(OFFLINE_SETTINGS.map(|setting| format!("--option={setting}")))
         .args(options);
-    // Removing an essential package is allowed, because only packages that the update has added are ever removed.
-    if !transaction.removed.is_empty() {
-        apt.arg("--allow-remove-essential");
+    if transaction.is_undoing && !transaction.removed.is_empty() {
+        apt.arg("--allow-remove-essential").env(SUDO_REMOVAL_VARIABLE, "yes");
     }
     if transaction.suspends_needrestart {
         apt.env(needrestart::SUSPEND_VARIABLE, "1");
@@ -135,7 +137,9 @@ pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &
         run_noninteractive(
             context,
             "dpkg",
-            remove.args(transaction.removed.iter().map(qualified_name)),
+            remove
+                .env(SUDO_REMOVAL_VARIABLE, "yes")
+                .args(transaction.removed.iter().map(qualified_name)),
         )?;
     }
     if !is_installed {
@@ -157,9 +161,6 @@ fn run_noninteractive(context: &mut StepContext, name: &str, command: &mut Comma
     // apt-listbugs is switched off, because it needs the network. `LC_ALL` is removed, because the scripts of packages
     // may create databases, which would get the C locale that `tool_command` sets.
     command.env("APT_LISTBUGS_FRONTEND", "none").env_remove("LC_ALL");
-    // sudo refuses its own removal where root has no password. It is only ever removed by the rollback of its first
-    // installation, so that refusal is overridden.
-    command.env("SUDO_FORCE_REMOVE", "yes");
 
     output::check_success(context.shell.execute(name, command, OutputMode::Logged)?).map(drop)
 }

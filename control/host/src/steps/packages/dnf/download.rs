@@ -20,10 +20,14 @@ use crate::steps::shell::{OutputMode, tool_command};
 pub(super) fn resolve(context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<PackageChange>> {
     // `pinned` has the versions that a user wrote, and `offered` the upgrades that the package manager has offered.
     // `file` is the file of the only pinned package, if the user gave one.
-    let WantedPackages { pinned, file, offered } = wanted;
+    let WantedPackages { pinned, file, offered, .. } = wanted;
     let specs = pinned
         .iter()
-        .map(|package| format!("{}-{}", package.name, package.version))
+        .map(|package| {
+            format!("{}-{}", package.name, package.version)
+                .trim_end_matches('-')
+                .to_owned()
+        })
         .chain(offered.iter().map(full_name));
     let specs: Vec<OsString> = match file {
         Some(file) => vec![file.into()],

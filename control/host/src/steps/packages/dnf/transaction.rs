@@ -79,8 +79,8 @@ fn verb_and_added_packages(
 
 /// Simulates a transaction, and fails if it cannot be resolved or would remove a package.
 ///
-/// A transaction with removals is not simulated. Only a restore has removals, and `PackageManager::packages_to_keep`
-/// has already checked them together with the restore's files.
+/// A transaction with removals is not simulated. `PackageManager::packages_to_keep` has already checked
+/// them together with its files.
 pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> Result<()> {
     if !transaction.removed.is_empty() {
         return Ok(());

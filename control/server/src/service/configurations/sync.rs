@@ -1,0 +1,86 @@
+//! Plans `hearsay update sync` for a configuration, which brings the hosts that are behind up to date.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hearsay_control::fleet::Start;
+use hearsay_control::fleet::sync::Plan;
+use hearsay_control::model::configuration::Deliveries;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::select::Select;
+use hearsay_control::model::spec::Parallel;
+use hearsay_control::model::update::NewUpdate;
+use hearsay_web::Problem;
+
+use super::read_inventory;
+use super::standing::{self, Standing};
+use crate::service::App;
+use crate::service::updates::generate_ticket;
+use crate::store::Store;
+use crate::store::readers::ReadKind;
+
+impl App {
+    /// Returns the plan for some hosts, and the update that carries it out unless no host is behind. If they are behind
+    /// several applies, it takes the newest, and the next sync takes the next.
+    pub(in crate::service) async fn plan_configuration_sync(
+        self: &Arc<Self>,
+        author: String,
+        name: &str,
+        hosts: BTreeSet<String>,
+    ) -> Result<(Plan, Option<Start>), Problem> {
+        let (app, component) = (Arc::clone(self), name.to_owned());
+        let read =
+            move |store: &Store| standing::find(store, &app.artifacts, &read_inventory(store)?, &component, &hosts);
+        let mut found = self.read_in(ReadKind::List, read).await?;
+
+        let needs_work = |standing: &Standing| {
+            let hosts = standing.hosts.as_ref();
+            hosts.map_or(true, |hosts| hosts.values().any(Option::is_some))
+        };
+        if found.is_empty() {
+            let detail = format!("no apply of {name} has included these hosts: run `hearsay apply`");
+            return Err(Problem::new(404, "not found", detail));
+        }
+        let Standing { update, hosts, .. } = found.swap_remove(found.iter().position(needs_work).unwrap_or(0));
+        let hosts =
+            hosts.map_err(|error| Problem::new(409, "conflict", format!("{}: {error:#}", update.release.title())))?;
+
+        let current = hosts
+            .iter()
+            .filter(|(_, lag)| lag.is_none())
+            .map(|(host, _)| host.clone())
+            .collect();
+        let lags = hosts.into_iter().filter_map(|(host, lag)| Some((host, lag?.delivery)));
+        let deliveries = Deliveries::from_iter(lags);
+        let source = update.sync_of.unwrap_or(update.id);
+        let plan = Plan {
+            source,
+            version: update.release.version.clone(),
+            patched: false,
+            lagging: deliveries.keys().cloned().collect(),
+            current,
+            ahead: BTreeMap::new(),
+            rolled_back: BTreeMap::new(),
+            unhealthy: BTreeMap::new(),
+        };
+        if deliveries.is_empty() {
+            return Ok((plan, None));
+        }
+
+        let defaults = NewUpdate::new(
+            Release { force: false, ..update.release },
+            Select::of_names(deliveries.keys()),
+        );
+        let new = NewUpdate {
+            canary: update.canary.unwrap_or(defaults.canary),
+            parallel: Some(Parallel::Hosts(update.parallel)),
+            ..defaults
+        };
+        let start = Start {
+            sync_of: Some(source),
+            deliveries,
+            ..Start::new(author, new, generate_ticket()?)
+        };
+        Ok((plan, Some(start)))
+    }
+}

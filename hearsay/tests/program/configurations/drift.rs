@@ -1,0 +1,68 @@
+//! Tests drift, and the hosts that are behind their folder.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
+use hearsay_testing::until;
+use serde_json::Value;
+
+use super::Fleet;
+
+#[test]
+fn a_host_notices_drift_by_itself_and_repairs_nothing() {
+    let fleet = Fleet::with_hosts(2);
+    fleet.declare(r#"file."DIR/app.conf" = { template = "app.conf.j2", mode = "644" }"#);
+    fleet.assert_exit("apply FOLDER --every 1s", 0, "2 updated");
+
+    fleet.write("h2/app.conf", "port = 1");
+    let event = "file h2/app.conf: content differs, since 2";
+    until("the event", || fleet.run("history").stdout.contains(event));
+    let drifted = || serde_json::from_str::<Value>(&fleet.run("drift --json").stdout).unwrap()["drifted"].clone();
+    let since = drifted()[0]["since"].clone();
+
+    fs::set_permissions(fleet.path("h2/app.conf"), Permissions::from_mode(0o666)).unwrap();
+    fleet.assert_exit("drift", 4, "content differs, mode is 666 instead of 644");
+    fleet.assert_exit("drift --on h1", 0, "nothing has drifted");
+    fleet.assert_exit("update sync fleet --on all", 0, "no host is lagging");
+    assert_eq!((&drifted()[0]["since"], fleet.ports().as_str()), (&since, "80 1"));
+    assert_eq!(fleet.run("history").stdout.matches("component.drifted").count(), 1);
+
+    fleet.apply("1 updated, 1 unchanged");
+    fleet.assert_exit("drift", 0, "nothing has drifted");
+    assert_eq!(
+        fleet
+            .files_with("demo/h2/components/fleet/overwritten", "port = 1")
+            .len(),
+        1
+    );
+}
+
+#[test]
+fn a_sync_spreads_neither_a_trial_nor_what_was_rolled_back() {
+    let fleet = Fleet::with_hosts(2);
+    let marker = format!("file.'{}'.content = 'x'", fleet.path("marker").display());
+    fleet.write("fleet/marker.toml", &format!("on = 'all'\n{marker}\n"));
+    fleet.apply("SUCCESSFUL");
+    let first = fleet.last_update();
+
+    fleet.set_port("81");
+    fleet.assert_exit("apply FOLDER --on h1 --soak 0s", 0, "1 updated");
+    fleet.assert_exit("drift", 0, "nothing has drifted");
+
+    fleet.demo.run_ok(&["demo", "up", "3"]);
+    fleet.assert_exit("drift", 4, "it has never got it");
+    let sync = || fleet.run("update sync fleet --on all").stdout;
+    until("the sync", || sync().contains(&format!("from update {first}\n")));
+    assert_eq!(fleet.ports(), "81 80");
+
+    fleet.set_port("82");
+    fleet.apply("SUCCESSFUL");
+    let withdrawn = fleet.last_update();
+    fleet.demo.run_ok(&["demo", "up", "4"]);
+    until("the sync", || sync().contains("SUCCESSFUL"));
+
+    fleet.roll_back(withdrawn);
+    fleet.assert_exit("drift", 4, "h4  behind fleet");
+    assert!(sync().contains(&format!("from update {first}\n")));
+    assert_eq!(fleet.ports(), "81 80");
+}
