@@ -56,9 +56,14 @@ hearsay() { "${inside[@]}" timeout "$command_seconds" "$program" "$@"; }
 port=$((20000 + $$ % 3000 * 4))
 start_server() {
     strip -o "$program" "$original"
-    "${inside[@]}" "$program" server --data server --listen "$1:$port" --http "127.0.0.1:$((port + 1))" \
-        >server.log 2>&1 &
+    spawn_server "$1"
     await yes log_in
+}
+spawn_server() {
+    "${inside[@]}" "$program" server --data server --listen "$1:$port" --http "127.0.0.1:$((port + 1))" \
+        >>server.log 2>&1 &
+    # shellcheck disable=SC2034 # The scripts use it.
+    server_process=$!
 }
 log_in() { hearsay login "http://127.0.0.1:$((port + 1))" <server/first-password >/dev/null 2>&1 && echo yes; }
 

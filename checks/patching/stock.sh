@@ -10,9 +10,9 @@ suite=$(. /etc/os-release && echo "$VERSION_CODENAME")
 apt_get='DEBIAN_FRONTEND=noninteractive apt-get -y'
 apt_get+=' -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold'
 
-# Starts the hosts with only the main suite.
+# Starts the hosts with only the main suite. A script may set $host_packages.
 start_stock() {
-    start procps
+    start "${host_packages:-procps}"
     mkdir -p "$cache/mirror" files/etc/{apt/apt.conf.d,dpkg/dpkg.cfg.d}
     python3 -B "$repository/checks/lib/mirror.py" "$gateway" "$((port + 3))" "$cache/mirror" 2>mirror.log &
     mirror=http://$gateway:$((port + 3))
