@@ -168,7 +168,7 @@ impl Declaration {
         };
         let fields: DeclarationFields = toml::from_str(text).map_err(|error| {
             let offset = error.span().map_or(0, |span| span.start);
-            at(offset, anyhow!("{}", error.message().trim_end()))
+            at(offset, anyhow!(describe(&error)))
         })?;
 
         let DeclarationFields { on, vars, health, package, file, unit } = fields;
@@ -198,6 +198,16 @@ impl Declaration {
             files,
             units,
         }))
+    }
+}
+
+fn describe(error: &toml::de::Error) -> String {
+    // The command line takes "unknown field" for a key of its request that an older server lacks.
+    let message = error.message().trim_end().replace("unknown field", "unknown key");
+    if message.contains("unquoted key") {
+        format!("{message}: put it in quotes, as in file.\"/etc/motd\"")
+    } else {
+        message
     }
 }
 

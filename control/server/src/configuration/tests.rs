@@ -50,7 +50,8 @@ fn text_of(delivery: &Delivery, path: &str) -> String {
 #[test]
 fn each_mistake_is_named_with_its_line() {
     let cases = [
-        ("pakage.web = {}", "unknown field `pakage`"),
+        ("pakage.web = {}", "unknown key `pakage`"),
+        ("file./etc/motd.content = ''", "put it in quotes"),
         ("package.web = true", "expected a table, such as {}"),
         (
             "package.web = { version = '1', absent = true }",

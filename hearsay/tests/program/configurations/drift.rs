@@ -7,6 +7,7 @@ use hearsay_testing::until;
 use serde_json::Value;
 
 use super::Fleet;
+use crate::following::stop_process;
 
 #[test]
 fn a_host_notices_drift_by_itself_and_repairs_nothing() {
@@ -65,4 +66,21 @@ fn a_sync_spreads_neither_a_trial_nor_what_was_rolled_back() {
     fleet.assert_exit("drift", 4, "h4  behind fleet");
     assert!(sync().contains(&format!("from update {first}\n")));
     assert_eq!(fleet.ports(), "81 80");
+}
+
+#[test]
+fn a_host_watches_the_things_in_a_stored_record() {
+    let fleet = Fleet::with_hosts(1);
+    stop_process(&fleet.demo, "h1");
+    let record = include_str!("../../samples/record-3-configuration.json");
+    fleet.write("demo/h1/components/fleet/state/24a19434d7e67b76.json", record);
+    fleet.demo.run_ok(&["demo", "up", "1"]);
+
+    until("the drift", || {
+        fleet
+            .run("drift")
+            .stdout
+            .contains("file /srv/hearsay-sample/app.conf  is missing")
+    });
+    fleet.assert_exit("health", 0, "fleet  5d5bf88cd7c2  healthy");
 }
