@@ -1,8 +1,8 @@
 #!/usr/bin/env -S python3 -B
-"""The overview shows the one failure of 200 hosts on its first screen; the pages of batches and schedules work."""
+"""The overview shows the one failure of 200 hosts on its first screen, and their drift; batches and schedules work."""
 # programs: hearsay
-# needs: apt:chromedriver=chromium-driver isolated
-# minutes: 3
+# needs: apt:chromedriver=chromium-driver apt:git isolated
+# minutes: 6
 
 import os
 import signal
@@ -44,6 +44,75 @@ def add_hosts(scene: Scene, demo: Demo) -> None:
     until(lambda: sum(host["connected"] for host in demo.api("GET", "hosts")), MANY, "connected hosts", 180)
 
 
+def make_web_hosts(demo: Demo, numbers: range) -> None:
+    for number in numbers:
+        demo.api("PATCH", f"hosts/h{number}", {"merge": {"role": "web"}})
+
+
+def configuration(scene: Scene, page: Page, demo: Demo, port: int) -> None:
+    """The hosts share this machine's files, so one edit is a drift on all that manage the file."""
+    folder, target = scene.folder / "fleet", scene.folder / "etc"
+    folder.mkdir()
+    shared = [f'file."{target}/{name}.conf" = {{ content = "{name}" }}' for name in "abcde"]
+    (folder / "all.toml").write_text("\n".join(['on = "role=web"', *shared]))
+    (folder / "one.toml").write_text(f'on = "h7"\nfile."{target}/own.conf" = {{ content = "own" }}')
+    target.mkdir()
+    for name in "abcde":
+        (target / f"{name}.conf").write_text(name)
+    git = ["git", "-C", str(folder), "-c", "user.name=Olga", "-c", "user.email=olga@example.org"]
+    for command in (["init", "-q"], ["add", "."], ["commit", "-qm", "Begin"]):
+        run(*git, *command)
+    commit = run(*git, "rev-parse", "--short", "HEAD").strip()
+
+    make_web_hosts(demo, range(1, MANY - 1))
+    demo.run("apply", folder, "--soak", "0s", "--every", "1h", "--parallel", "20")
+    make_web_hosts(demo, range(MANY - 1, MANY + 1))
+    update = demo.api("GET", "updates")[0]["id"]
+    for name in "abcde":
+        (target / f"{name}.conf").write_text("edited")
+
+    page.log_in(port, WIDE, "admin", demo.password(), MANY)
+    page.see("h199, h200", FINDINGS)
+    page.click("Configuration fleet on 2 hosts")
+    page.click("Look now")
+    page.see("Looked at", seconds=180)
+
+    for width in (WIDE, NARROW):
+        page.log_in(port, width, "admin", demo.password(), MANY)
+        page.see(f"ago on h1, h2, h3, h4, h5 and 193 more: file {target}/a.conf: content differs", FINDINGS)
+        equal(len(page.texts(FINDINGS)), 2, "the findings about drift and hosts that are behind")
+        page.look("overview-drift")
+        page.click("Configuration fleet on 198 hosts")
+        until(lambda: len(page.texts(".drift li")), 6, "the five files and the hosts that are behind")
+        page.look("drift")
+
+        page.open(f"http://127.0.0.1:{port}/#/hosts/h7")
+        page.see("e.conf: content differs", ".drift")
+        page.look("host-drift")
+        page.open(f"http://127.0.0.1:{port}/#/history?host=h7")
+        page.see("own.conf", "tr:has(.result .label)")
+        page.look("history-of-apply")
+
+        page.open(f"http://127.0.0.1:{port}/#/updates/{update}")
+        page.see(commit, "dl")
+        page.see("own.conf", ".changes li")
+        equal([text.strip() for text in page.texts("main .title :is(button, .button)")], ["Roll back"], "the buttons")
+        page.look("apply")
+
+    for name in "abcde":
+        (target / f"{name}.conf").write_text(name)
+    page.open(f"http://127.0.0.1:{port}/#/hosts/h7")
+    page.click("Look now")
+    page.see("Nothing has drifted", ".drift")
+
+    page.open(f"http://127.0.0.1:{port}/#/updates/new?from={update}")
+    page.see("fleet is a configuration", ".problem")
+    page.open(f"http://127.0.0.1:{port}/#/updates/{update}")
+    page.confirm("Roll back")
+    page.see("All changed hosts are restored", seconds=180)
+    expect(not (target / "own.conf").exists(), "the rollback has removed the new file")
+
+
 def one_failure(scene: Scene, page: Page, files: Path | None) -> None:
     with Demo(scene.program, scene.folder / "many", 1) as demo, Scene(scene.program) as agents:
         add_hosts(agents, demo)
@@ -73,6 +142,7 @@ def one_failure(scene: Scene, page: Page, files: Path | None) -> None:
         demo.run("schedule", "run", "disk-space")
         page.click("Overview")
         page.see("Nothing now or in the last 7 days", ".attention")
+        configuration(scene, page, demo, port)
         page.open("about:blank")
 
 

@@ -7,7 +7,7 @@ use hearsay_web::{PageFile, page_routes};
 const JAVASCRIPT: &str = "text/javascript";
 
 /// The URL path, the media type and the content of each file.
-const FILES: [PageFile; 68] = [
+const FILES: [PageFile; 70] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
     ("/updates.css", "text/css", include_str!("page/updates.css")),
@@ -16,6 +16,8 @@ const FILES: [PageFile; 68] = [
     ("/app.js", JAVASCRIPT, include_str!("page/app.js")),
     ("/api.js", JAVASCRIPT, include_str!("page/api.js")),
     ("/attempt.js", JAVASCRIPT, include_str!("page/attempt.js")),
+    ("/changes.js", JAVASCRIPT, include_str!("page/changes.js")),
+    ("/drift.js", JAVASCRIPT, include_str!("page/drift.js")),
     ("/draft.js", JAVASCRIPT, include_str!("page/draft.js")),
     ("/plan.js", JAVASCRIPT, include_str!("page/plan.js")),
     ("/json.js", JAVASCRIPT, include_str!("page/json.js")),

@@ -1,11 +1,15 @@
 // Finds what needs attention in the responses of the API.
-// A finding has `tone`, `state`, `title` and `link`, and may have `detail`. One about the past has its time as `at`.
+// A finding has `tone`, `state`, `title` and `link`, and may have `detail` and further `lines`. One about the past has
+// its time as `at`.
 import { describeState, familyOf, isActive, isApplied, nounOf, titleOf } from './rollout.js'
 import { pathOf } from './service-parts.js'
-import { cloneText, counted, inOrder, presence } from './texts.js'
+import { ago, cloneText, counted, inOrder, presence } from './texts.js'
 
 // Most names in one finding.
 const NAMES = 5
+
+// Lines of a list that is cut short.
+const LINES = 3
 
 const SICK = { inconsistent: 'DOUBTFUL', unhealthy: 'FAILED' }
 const BAD_ENDS = ['FAILED', 'INCOMPLETE', 'ROLLING_BACK', 'ROLLED_BACK', 'ROLLBACK_INCOMPLETE', 'INCONSISTENT']
@@ -16,6 +20,9 @@ export function some(names) {
   const rest = names.length > NAMES ? ` and ${names.length - NAMES} more` : ''
   return [...names].sort(inOrder).slice(0, NAMES).join(', ') + rest
 }
+
+export const firstLines = lines =>
+  lines.length > LINES + 1 ? [...lines.slice(0, LINES), `and ${lines.length - LINES} more`] : lines
 
 const failed = finding => ({ tone: 'FAILED', state: 'failed', ...finding })
 
@@ -41,6 +48,34 @@ const sickComponents = components => groups(components, row => row.name).flatMap
   const title = name === '_patches' ? 'Patches' : `Component ${name}`
   return sickness(title, `#/health?name=${encodeURIComponent(name)}`, rows)
 })
+
+// Returns each drift once, with its `hosts` and its earliest time. The most widespread comes first.
+export const driftGroups = drifted => groups(drifted, row => `${row.configuration} ${row.thing}: ${row.change}`)
+  .map(same => ({
+    configuration: same[0].configuration,
+    text: `${same[0].thing}: ${same[0].change}`,
+    hosts: same.map(row => row.host),
+    since: Math.min(...same.map(row => row.since)),
+  }))
+  .sort((one, other) => other.hosts.length - one.hosts.length || one.since - other.since)
+
+// A configuration has at most one finding of each state, however many hosts and things differ.
+function configurations({ drifted, behind, problems }) {
+  const finding = (state, title, lines) =>
+    ({ tone: 'WARNING', state, title, link: '#/drift', lines: firstLines(lines) })
+  const ofEach = (state, rows, describe) => groups(rows, row => row.configuration).map(own => {
+    const hosts = counted(new Set(own.map(row => row.host)).size, 'host')
+    return finding(state, `Configuration ${own[0].configuration} on ${hosts}`, describe(own))
+  })
+
+  return [
+    ...ofEach('drifted', drifted, own => driftGroups(own)
+      .map(({ text, hosts, since }) => `${ago(since)} on ${some(hosts)}: ${text}`)),
+    ...ofEach('behind', behind, own => groups(own, row => row.reason)
+      .map(same => `${some(same.map(row => row.host))}: ${same[0].reason}`)),
+    ...problems.length ? [finding('unknown', 'Drift', problems)] : [],
+  ]
+}
 
 // An update, a patch or an operation of a service. One that is still rolling back is not past.
 const badEnd = (title, link, row) => BAD_ENDS.includes(row?.state) ? [{
@@ -90,7 +125,7 @@ function failedJobs(data, since) {
     title: `Job ${job.id}: ${job.name || 'no name'}`,
     link: `#/jobs/${job.id}`,
     detail: cause(job),
-    more: earlier.length ? `Also failed: ${some(earlier.map(({ id }) => `job ${id}`))}` : undefined,
+    lines: earlier.length ? [`Also failed: ${some(earlier.map(({ id }) => `job ${id}`))}`] : [],
     at: job.ended_at,
   }))
 }
@@ -116,6 +151,7 @@ export function findings(data, since) {
     ...held('account', data.accounts),
     ...held('token', data.tokens),
     ...sickComponents(components),
+    ...configurations(data.drift),
     ...services.flatMap(service => {
       const [title, link] = [`Service ${service.name}`, `#/${pathOf(service)}`]
       const operation = badEnd(`${title}: ${service.operation?.kind}`, link, service.operation)

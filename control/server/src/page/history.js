@@ -155,7 +155,10 @@ export const History = {
     </form>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
     <table v-if="events?.length" class="history">
-      <thead><tr><th>Time (UTC)</th><th>Who</th><th>What</th><th>Job</th><th>Host</th><th class="detail">Detail</th></tr></thead>
+      <thead><tr>
+        <th>Time (UTC)</th><th>Who</th><th>What</th><th>Job</th><th v-if="!filter.host">Host</th>
+        <th class="detail">Detail</th>
+      </tr></thead>
       <tbody>
         <tr v-for="event in events" :key="event.id">
           <td><time :title="moment(event.at)">{{ clock(event.at) }}</time></td>
@@ -166,7 +169,7 @@ export const History = {
               >{{ event.summary.effect.replace('_', ' ') }}</span></td>
           <td v-else :class="tone(event)">{{ event.what }}</td>
           <td class="number"><a v-if="event.job" :href="page(event)">{{ event.job }}</a></td>
-          <td><a v-if="event.host" :href="'#/hosts/' + event.host">{{ event.host }}</a></td>
+          <td v-if="!filter.host"><a v-if="event.host" :href="'#/hosts/' + event.host">{{ event.host }}</a></td>
           <td v-if="event.summary" class="detail">
             <a :href="page(event)">{{ clean(event.summary.name) }}</a>
             <small v-if="event.summary.schedule && event.summary.schedule !== event.summary.name">

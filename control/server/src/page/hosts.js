@@ -5,6 +5,7 @@ import { ask, get, live, now, send } from './api.js'
 import { attempt } from './attempt.js'
 import { ClusterField } from './cluster-field.js'
 import { DraftConflicts, useDraft } from './draft.js'
+import { HostDrift } from './drift.js'
 import { agentVersion, byName, cloneText, moment, presence, size, span, splitList } from './texts.js'
 import { HostHealth } from './health.js'
 import { JobTable } from './jobs.js'
@@ -100,7 +101,7 @@ const LabelsForm = {
 }
 
 export const Host = {
-  components: { HostHealth, JobTable, LabelsForm, RunForm },
+  components: { HostDrift, HostHealth, JobTable, LabelsForm, RunForm },
   props: { name: String },
   setup({ name }) {
     const [host, jobs, isEditing] = [ref(), ref([]), ref(false)]
@@ -141,6 +142,7 @@ export const Host = {
     <p v-if="host?.clone" class="notice" role="status">{{ cloneText(host.clone) }}</p>
     <div v-if="host" class="columns">
       <div>
+        <host-drift :host="name" :may-check="hasRole('operator', host.cluster)"></host-drift>
         <host-health :host="name"></host-health>
         <section v-if="hasRole('operator', host.cluster)">
           <h2>Run a command here</h2>

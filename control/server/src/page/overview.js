@@ -3,6 +3,7 @@ import { computed, ref, shallowReactive } from './vendor/vue.js'
 import { get, live, now, session, sleep } from './api.js'
 import { findings, groups, ownJobs, updateTitle } from './attention.js'
 import { commandOf, itemCounts } from './batches.js'
+import { NO_DRIFT, followDrift } from './drift.js'
 import { explain } from './flags.js'
 import { hasRoleSomewhere, isAdminOfAll } from './roles.js'
 import { familyOf, hostCounts } from './rollout.js'
@@ -144,7 +145,9 @@ export const Overview = {
       data[name] = await load(causes)
       await sleep(PAUSE)
     }, concerns))
-    const problems = computed(() => new Set(parts.map(({ problem }) => problem.value).filter(Boolean)))
+    // The other parts do not wait for this one, which may take the server a while.
+    const drift = followDrift()
+    const problems = computed(() => new Set([...parts, drift].map(({ problem }) => problem.value).filter(Boolean)))
     const dismissed = ref(Number(localStorage.getItem(DISMISSED)))
     function dismiss(time) {
       dismissed.value = time
@@ -155,6 +158,7 @@ export const Overview = {
       ...Object.fromEntries(Object.keys(PARTS).map(name => [name, []])),
       jobs: { latest: [], failed: [], open: [] },
       pending: { hosts: [] },
+      drift: drift.report.value ?? NO_DRIFT,
       ...data,
     }))
     const isLoaded = computed(() => Object.keys(PARTS).every(name => name in data))
@@ -166,6 +170,7 @@ export const Overview = {
         hosts: hosts.length,
         connected: hosts.filter(host => host.connected).length,
         attention,
+        knowsDrift: Boolean(drift.report.value),
         newest: attention.find(finding => finding.at)?.at,
         hasDismissed: findings(known.value, since.value).some(finding => finding.at <= dismissed.value),
         running: running(known.value),
@@ -196,9 +201,10 @@ export const Overview = {
           <a class="subject" :href="row.link">{{ clean(row.title) }}</a>
           <span v-if="row.at" class="quiet when" :title="moment(row.at) + ' UTC'">{{ ago(row.at) }}</span>
           <small v-if="row.detail">{{ explain(row.detail) }}</small>
-          <small v-if="row.more">{{ row.more }}</small>
+          <small v-for="line in row.lines">{{ explain(line) }}</small>
         </first-rows>
         <p v-else-if="problems.size || session.isSilent" class="quiet">Unknown.</p>
+        <p v-else-if="!view.knowsDrift" class="quiet">Looking for drift…</p>
         <p v-else-if="!view.hosts">There is no host yet.
           <a v-if="hasRoleSomewhere('admin')" href="#/add">Add the first one.</a></p>
         <p v-else><span class="state SUCCESSFUL">Nothing</span>

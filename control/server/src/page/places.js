@@ -2,6 +2,7 @@
 import { Account, Accounts } from './accounts.js'
 import { Ask } from './ask.js'
 import { Batch, Batches } from './batches.js'
+import { Drift } from './drift.js'
 import { Health } from './health.js'
 import { History } from './history.js'
 import { AddHost, Host, Hosts } from './hosts.js'
@@ -26,7 +27,12 @@ import { Updates } from './updates.js'
 import { Webhooks } from './webhooks.js'
 
 /** The menu's entry for each view that has none of its own. */
-const PARENT_VIEWS = new Map([['add', 'hosts'], ['health', 'updates'], ['new-schedule', 'schedules']])
+const PARENT_VIEWS = new Map([
+  ['add', 'hosts'],
+  ['drift', 'updates'],
+  ['health', 'updates'],
+  ['new-schedule', 'schedules'],
+])
 
 /** The role that a view needs in some cluster, if its entry in the menu needs a lesser one. */
 const NEEDED_ROLES = new Map(/** @type {[object, string][]} */ ([
@@ -81,6 +87,7 @@ function componentOf([view, first, second, third], query) {
       if (second) return [Service, { cluster: first, name: second }]
       return first ? [NewService] : [Services]
     case 'ask': return [Ask, { query }]
+    case 'drift': return [Drift]
     case 'health': return [Health, { query }]
     case 'history': return [History, { query }]
     case 'secrets': return [Secrets]

@@ -144,6 +144,8 @@ export const switches = kind => ({
 
 // Returns the texts and the stored files of the form for an earlier update or patch, or for its next version.
 export function earlier(update, isNext) {
+  if (update.kind === 'configuration') throw new Error(`${update.name} is a configuration: use \`hearsay apply\`.`)
+
   const values = { ...update, ...update.patch, force: false, ignore_services: false, leave_files: false }
   values.inherit ??= true
   values.no_keep_owners = values.keep_owners === false
@@ -188,6 +190,7 @@ export const Settings = {
   setup: () => ({
     pairs: update => Object.entries({
       Kind: !update.patch && (KINDS[update.kind]?.label ?? update.kind),
+      Commit: update.kind === 'configuration' && update.version,
       Packages: update.patch &&
         (update.patch.packages.join(', ') || 'all') + (update.patch.security ? ', for security' : ''),
       Except: update.patch?.exclude.join(', '),
@@ -196,7 +199,7 @@ export const Settings = {
       Versions: update.patch?.like && (update.patch.like.hosts
         ? `as tested on ${update.patch.like.hosts}` : `as tested by patch ${update.patch.like.patch}`),
       Reboots: { needed: 'the hosts that need it', always: 'every host' }[update.patch?.reboot],
-      'SHA-256': update.artifact,
+      'SHA-256': update.kind !== 'configuration' && update.artifact,
       'Installed files': [update.previous, ...update.more_previous ?? []].filter(Boolean).join(', '),
       'Missing files': update.repack && 'rebuilt from the hosts',
       needrestart: update.no_needrestart && 'suspended',

@@ -2,6 +2,7 @@
 import { computed, shallowRef } from './vendor/vue.js'
 import { ask, get, live, sleep } from './api.js'
 import { attempt } from './attempt.js'
+import { Changes } from './changes.js'
 import { explain } from './flags.js'
 import { Notes, Packages } from './packages.js'
 import { Settings } from './release.js'
@@ -16,6 +17,8 @@ import { UpdateHosts, getJob } from './update-hosts.js'
 
 // Milliseconds for each host between two readings, which grow with the hosts.
 const PAUSE = 3
+
+const DEEDS = { patch: 'Packages were upgraded', configuration: 'Changes were made' }
 
 const canBeUndone = update => isRolledBack(update)
   ? update.hosts.some(hasLeftovers)
@@ -36,7 +39,7 @@ function meaning({ kind, state, reason, hosts, no_rollback, patch }) {
   const isWaiting = hosts.some(host => host.state === 'owed' && host.deferred)
   const unchanged = hosts.filter(host => host.state === 'updated' && host.unchanged).length
   const changed = counted(count('updated') - unchanged, 'host')
-  const result = `${kind === 'patch' ? 'Packages were upgraded' : 'The new version was installed'} on ${changed}`
+  const result = `${DEEDS[kind] ?? 'The new version was installed'} on ${changed}`
   const rebooted = hosts.filter(host => host.rebooted).length
   const rest = [[unchanged, 'unchanged'], [count('skipped'), 'skipped'], [rebooted, 'rebooted']]
     .filter(([n]) => n).map(it => it.join(' '))
@@ -72,7 +75,7 @@ const phases = ({ stages }) => stages.map(({ step, tasks }, index) => {
 })
 
 export const Update = {
-  components: { Notes, Packages, Settings, UpdateHosts, UpdateState },
+  components: { Changes, Notes, Packages, Settings, UpdateHosts, UpdateState },
   props: { id: String, host: String, family: String },
   setup(props) {
     const path = `api/${props.family}/${encodeURIComponent(props.id)}`
@@ -109,7 +112,10 @@ export const Update = {
       const fresh = changed.filter(host => !host.previous).length
       const removal = fresh ? ` It is removed from ${counted(fresh, 'host')} without an earlier version.` : ''
       const question = `Roll back ${titleOf(update.value)} on ${counted(changed.length, 'host')}?`
-      order('rollback', `${question}${removal} This restores software, not data.`)
+      const effect = update.value.kind === 'configuration'
+        ? ' What it has changed becomes as it was before.'
+        : `${removal} This restores software, not data.`
+      order('rollback', question + effect)
     }
     const ignoreServices = () => order('rollback?ignore_services=true',
       'Restore the hosts without regard to their services? A service may lose its quorum or its program.')
@@ -120,7 +126,7 @@ export const Update = {
     <div class="title">
       <h1>{{ update ? titleOf(update) : (family === 'patches' ? 'Patch ' : 'Update ') + id }}</h1>
       <template v-if="update">
-        <template v-if="mayAct && !isActive(update)">
+        <template v-if="mayAct && !isActive(update) && update.kind !== 'configuration'">
           <a class="button second" :href="'#/' + family + '/new?from=' + id">Repeat</a>
           <a v-if="family === 'updates'" class="button second" :href="'#/updates/new?next&from=' + id">Next version</a>
         </template>
@@ -159,6 +165,7 @@ export const Update = {
           <a :class="['cell', tone]" :href="'#/jobs/' + job.id">{{ name }} {{ done }}</a></li>
       </ol>
       <notes :hosts="update.hosts"></notes>
+      <changes :hosts="update.hosts"></changes>
       <update-hosts :update="update" :job="job" :host="host"></update-hosts>
       <section v-if="update.packages?.length"><h2>Packages</h2><packages :rows="update.packages"></packages></section>
       <section><h2>Settings</h2><settings :update="update"></settings></section>

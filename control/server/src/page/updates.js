@@ -60,7 +60,8 @@ export const Updates = {
     <div class="title"><h1>Updates</h1> <a v-if="operates()" class="button" href="#/updates/new">New update</a></div>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
     <section v-if="rows?.length && !after">
-      <h2 class="line">Health <a class="aside" href="#/health">Show each host</a></h2>
+      <h2 class="line">Health <a class="aside" href="#/health">Show each host</a>
+        <a v-if="rows.some(row => row.fingerprint)" class="aside" href="#/drift">Show drift</a></h2>
       <health-summary :rows="rows"></health-summary>
     </section>
     <update-list family="updates" :after="after">

@@ -12,6 +12,7 @@ const DEFAULT_EVENTS = {
   'update.rollback': 'A rollback begins',
   'update.incomplete': 'Work was left undone',
   'component.unhealthy': 'A component is unhealthy',
+  'component.drifted': 'A host has drifted',
   'host.lost': 'A host is lost',
   'host.cloned': 'A host was cloned',
   'schedule.skipped': 'A run was skipped',

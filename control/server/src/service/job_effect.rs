@@ -175,6 +175,7 @@ pub(super) fn changes_of_host(update: &Update, row: &UpdateHost) -> Vec<String> 
 
     planned
         .map(|planned| package(&planned.upgrade))
+        .chain(row.notes.changes.iter().cloned())
         .chain(restarted)
         .collect()
 }

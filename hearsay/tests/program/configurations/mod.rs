@@ -284,3 +284,26 @@ fn the_version_is_the_commit() {
     fleet.set_port("81");
     fleet.apply(&format!("fleet {commit}+"));
 }
+
+#[test]
+fn an_apply_is_found_by_the_files_that_it_has_changed() {
+    let fleet = Fleet::with_hosts(2);
+    // A search before the apply must not keep the index from learning of it.
+    assert_eq!(fleet.run("job ls --search app.conf --json").stdout, "");
+    fleet.apply("SUCCESSFUL");
+    let first = fleet.last_update();
+    fleet.apply("SUCCESSFUL");
+
+    let history = fleet.run("history --host h2 --search apply").stdout;
+    let results = history
+        .lines()
+        .filter_map(|line| Some(line.split_once("  SUCCESSFUL")?.1));
+    assert!(
+        results.eq([", changed  file h2/app.conf: is missing", ", unchanged"]),
+        "{history}"
+    );
+    assert_eq!(fleet.run("history --host h2 --search h1/app.conf").stdout, "");
+
+    let found: Value = serde_json::from_str(&fleet.run("job ls --search h1/app.conf --json").stdout).unwrap();
+    assert_eq!(found["id"], first);
+}
