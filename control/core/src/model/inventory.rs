@@ -65,6 +65,22 @@ impl Variable {
         1 + deepest.unwrap_or(0)
     }
 
+    /// Returns the value as plain JSON holds it, where the key `80` becomes `"80"`.
+    #[must_use]
+    pub fn with_text_keys(&self) -> Self {
+        let entry = |(key, value): &(Self, Self)| {
+            let key = key
+                .as_text()
+                .map_or_else(|| serde_json::json!(key).to_string(), str::to_owned);
+            (Self::Text(key), value.with_text_keys())
+        };
+        match self {
+            Self::List(items) => Self::List(items.iter().map(Self::with_text_keys).collect()),
+            Self::Map(entries) => Self::Map(entries.iter().map(entry).collect()),
+            _ => self.clone(),
+        }
+    }
+
     /// Returns the value of a mapping whose only key is `key`.
     #[must_use]
     pub fn only_entry(&self, key: &str) -> Option<&Self> {
@@ -80,6 +96,12 @@ impl From<&str> for Variable {
     fn from(text: &str) -> Self {
         Self::Text(text.to_owned())
     }
+}
+
+/// Returns whether Ansible would render a text in a variable.
+#[must_use]
+pub fn is_template(text: &str) -> bool {
+    text.starts_with("#jinja2:") || ["{{", "{%", "{#"].iter().any(|start| text.contains(start))
 }
 
 /// Returns the groups of a host, without `all`. A label `X=true` is the group `X`, any other label `k=v` is `k_v`, and

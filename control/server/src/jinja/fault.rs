@@ -20,6 +20,8 @@ struct FaultContent {
     message: String,
     /// Whether the message already says where the fault is.
     is_located: bool,
+    /// Whether the fault comes from the template in a variable.
+    is_passed_on: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +39,7 @@ impl Fault {
             kind,
             message: message.into(),
             is_located: false,
+            is_passed_on: false,
         }))
     }
 
@@ -70,7 +73,8 @@ impl Fault {
         if !self.0.is_located {
             let (place, expression) = locate();
             let content = Arc::make_mut(&mut self.0);
-            content.message = locate_message(&place, &content.message, expression);
+            let link = if content.is_passed_on { "by way of" } else { "at" };
+            content.message = locate_message(&place, &content.message, link, expression);
             content.is_located = true;
         }
         self
@@ -78,7 +82,8 @@ impl Fault {
 
     /// Makes the fault of a variable's own template one that gets a second place, where the variable is used.
     pub(super) fn passed_on(mut self) -> Self {
-        Arc::make_mut(&mut self.0).is_located = false;
+        let content = Arc::make_mut(&mut self.0);
+        (content.is_located, content.is_passed_on) = (false, true);
         self
     }
 }
@@ -102,7 +107,12 @@ pub(crate) fn template_error(error: &minijinja::Error) -> anyhow::Error {
     let place = format!("{}:{}", error.name().unwrap_or("template"), error.line().unwrap_or(1));
     let source = error.template_source().zip(error.range());
     let expression = source.and_then(|(source, range)| source.get(range));
-    anyhow!(locate_message(&place, &describe(error), expression.unwrap_or_default()))
+    anyhow!(locate_message(
+        &place,
+        &describe(error),
+        "at",
+        expression.unwrap_or_default()
+    ))
 }
 
 fn describe(error: &minijinja::Error) -> String {
@@ -110,10 +120,11 @@ fn describe(error: &minijinja::Error) -> String {
     format!("{}{detail}", error.kind())
 }
 
-fn locate_message(place: &str, message: &str, expression: &str) -> String {
+fn locate_message(place: &str, message: &str, link: &str, expression: &str) -> String {
+    let colon = if place.is_empty() { "" } else { ": " };
     if expression.len() < EXPRESSION_BYTES_MAX && !expression.trim().is_empty() {
-        format!("{place}: {message}, at `{expression}`")
+        format!("{place}{colon}{message}, {link} `{expression}`")
     } else {
-        format!("{place}: {message}")
+        format!("{place}{colon}{message}")
     }
 }

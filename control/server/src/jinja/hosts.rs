@@ -3,17 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use hearsay_control::model::inventory::{UNSAFE_KEY, Variable, group_names};
+use hearsay_control::model::inventory::{UNSAFE_KEY, Variable, group_names, is_template};
 
 use super::fault::{Fault, FaultKind};
-use super::template::is_template;
 use super::value::{DeferredText, Entries, MapKind, Value};
 use super::{TemplateHost, facts};
 
 /// The beginnings of Ansible's settings after `ansible_`. They are undefined unless an inventory has them.
-const SETTING_STARTS: [&str; 13] = [
+const SETTING_STARTS: [&str; 12] = [
     "become",
-    "connection",
     "group_priority",
     "password",
     "port",
@@ -63,7 +61,7 @@ impl Hosts {
         let mut hostvars = Entries::new();
         for (index, TemplateHost { host, variables }) in hosts.into_iter().enumerate() {
             let name = host.name.as_str();
-            let mut entries = Entries::from([("ansible_host".into(), name.into())]);
+            let mut entries = Entries::new();
             let mut defer = |text: &str| {
                 let new = || Arc::new(DeferredText { source: text.to_owned(), parsed: OnceLock::new() });
                 Value::Deferred(Arc::clone(texts.entry(text.to_owned()).or_insert_with(new)), index)
@@ -127,12 +125,10 @@ impl Hosts {
 /// `default` would then give another text than in Ansible.
 pub(super) fn missing_variable(name: &str) -> Fault {
     let is_setting = |rest: &str| {
-        rest == "user" || (SETTING_STARTS.iter().any(|start| rest.starts_with(start)) && !rest.contains("host_key"))
+        matches!(rest, "host" | "managed" | "user")
+            || (SETTING_STARTS.iter().any(|start| rest.starts_with(start)) && !rest.contains("host_key"))
     };
-    if name
-        .strip_prefix("ansible_")
-        .is_some_and(|rest| !is_setting(rest) && rest != "managed")
-    {
+    if name.strip_prefix("ansible_").is_some_and(|rest| !is_setting(rest)) {
         Fault::invalid(facts::MISSING)
     } else if PLAYBOOK_VARIABLES.contains(&name) {
         Fault::invalid("only a playbook has this variable")

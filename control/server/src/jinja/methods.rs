@@ -3,7 +3,7 @@
 use super::arguments::{Arguments, Parameter};
 use super::fault::{Fault, Result, fail};
 use super::value::{Entries, Value, check_size};
-use super::{operators, python};
+use super::{formats, operators, python};
 
 /// Calls a method of a text or a list.
 pub(super) fn call(receiver: &Value, name: &str, arguments: Arguments) -> Result<Value> {
@@ -105,7 +105,7 @@ pub(super) fn sorted_by_key(items: &[Value], keys: &[Value], is_descending: bool
 
 pub(super) fn of_text(text: &str, name: &str, arguments: Arguments) -> Result<Value> {
     match name {
-        "format" => python::format_braces(text, &arguments),
+        "format" => formats::braces(text, &arguments),
         "split" | "rsplit" => split(text, name == "rsplit", arguments),
         "splitlines" => {
             let keeps_ends = arguments.bind(["keepends"])?[0].flag_or(false)?;

@@ -8,6 +8,7 @@ mod arguments;
 mod facts;
 mod fault;
 mod filters;
+mod formats;
 mod hosts;
 mod methods;
 mod operators;

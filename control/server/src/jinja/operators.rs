@@ -4,8 +4,8 @@ use minijinja::machinery::ast::{BinOpKind, CompareOpKind};
 
 use super::fault::{Fault, FaultKind, Result, fail};
 use super::hosts::missing_variable;
-use super::python;
 use super::value::{Map, MapKind, Value, check_size};
+use super::{formats, python};
 
 /// Applies an operator that needs both operands, which is any but `and` and `or`.
 pub(super) fn binary(operator: BinOpKind, left: &Value, right: &Value) -> Result<Value> {
@@ -72,7 +72,7 @@ fn arithmetic(operator: BinOpKind, left: &Value, right: &Value) -> Result<Value>
                 list.items.iter().cycle().take(length).cloned().collect(),
             ))
         }
-        (BinOpKind::Rem, Value::Text(pattern), values) => python::format_percent(pattern, values),
+        (BinOpKind::Rem, Value::Text(pattern), values) => formats::percent(pattern, values),
         (BinOpKind::Div | BinOpKind::FloorDiv | BinOpKind::Rem, ..) if right.number() == Some(0.0) => {
             fail!("division by zero")
         }

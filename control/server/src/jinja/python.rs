@@ -1,15 +1,8 @@
 //! Converts between values and texts as Python does.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
-use minijinja::formatting::{self, FormatStyle};
-use minijinja::value::Kwargs;
-use regex::Regex;
-
-use super::arguments::Arguments;
-use super::fault::{Fault, FaultKind, Result, fail};
+use super::fault::{Fault, FaultKind, Result};
 use super::value::{Value, check_size};
 
 /// How a tuple is written.
@@ -143,74 +136,6 @@ pub(super) fn unescape(literal: &str) -> Result<String> {
         rest = &after[length..];
     }
     Ok(text + rest)
-}
-
-/// Python's `pattern % values`.
-pub(super) fn format_percent(pattern: &str, values: &Value) -> Result<Value> {
-    let values = match values {
-        Value::List(list) if list.is_tuple => list.items.iter().map(format_argument).collect::<Result<_>>()?,
-        Value::Map(_) if pattern.contains("%(") => {
-            let entry = |(key, value): (&Value, _)| Ok((key.as_text()?.to_owned(), format_argument(value)?));
-            let entries: BTreeMap<_, _> = values.as_entries()?.iter().map(entry).collect::<Result<_>>()?;
-            vec![entries.into()]
-        }
-        single => vec![format_argument(single)?],
-    };
-    format(FormatStyle::Printf, pattern, &values)
-}
-
-/// Python's `pattern.format(…)`.
-pub(super) fn format_braces(pattern: &str, arguments: &Arguments) -> Result<Value> {
-    let mut values: Vec<_> = arguments
-        .positional
-        .iter()
-        .map(format_argument)
-        .collect::<Result<_>>()?;
-    if !arguments.named.is_empty() {
-        let named = arguments
-            .named
-            .iter()
-            .map(|(name, value)| Ok((name.clone(), format_argument(value)?)));
-        values.push(named.collect::<Result<Kwargs>>()?.into());
-    }
-
-    // Lists and mappings have become texts, so `{0[1]}` would pick a character.
-    static LOOKUP: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{\w*[.\[]").expect("the pattern is valid"));
-    if LOOKUP.is_match(&pattern.replace("{{", "")) {
-        return Err(Fault::unsupported("looking up a key within a format"));
-    }
-    format(FormatStyle::StrFormat, pattern, &values)
-}
-
-fn format(style: FormatStyle, pattern: &str, values: &[minijinja::Value]) -> Result<Value> {
-    static WIDE: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"(%(\([^)]*\))?[-+ #0-9.]*|\{\w*:[^}]*)[0-9]{4}").expect("the pattern is valid"));
-    if WIDE.is_match(pattern) {
-        fail!("a width or precision in a format may be at most 999");
-    }
-
-    // A field with a name or a number can repeat a value.
-    let named = values
-        .iter()
-        .filter_map(|value| value.as_object()?.try_iter_pairs())
-        .flatten();
-    let all = values.iter().cloned().chain(named.map(|(_, value)| value));
-    let longest = all.filter_map(|value| value.as_str().map(str::len)).max().unwrap_or(0);
-    check_size(pattern.matches(['%', '{']).count().saturating_mul(longest + 1000))?;
-
-    // The library's error may quote a value.
-    let text = formatting::format(style, pattern, values);
-    text.map(Value::from)
-        .map_err(|_| Fault::invalid("the format does not fit its values, or is not supported"))
-}
-
-fn format_argument(value: &Value) -> Result<minijinja::Value> {
-    Ok(match value {
-        Value::Bool(value) => (*value).into(),
-        Value::Integer(number) => (*number).into(),
-        Value::Float(number) => (*number).into(),
-        _ => str(value)?.into_owned().into(),
-    })
 }
 
 /// Python's `text.splitlines()`. Each line comes with its end, which the last one may lack.

@@ -30,8 +30,9 @@ pub(super) struct Template {
     tree: SyntaxTree,
     /// The number of lines before the parsed text, which is 1 after a header.
     skipped_lines: usize,
+    syntax: SyntaxConfig,
     /// What the ends of lines become.
-    pub(super) newline: String,
+    newline: String,
     /// The number of line ends with which the source ends. Ansible gives the result at least as many.
     pub(super) final_newlines: usize,
 }
@@ -55,7 +56,7 @@ impl Template {
         let text = body.replace("\r\n", "\n").replace('\r', "\n");
         check_chains(&text, &syntax).map_err(at_start)?;
         let tree = SyntaxTree::try_new(text, |text| {
-            machinery::parse(text, "", syntax).map_err(|error| {
+            machinery::parse(text, "", syntax.clone()).map_err(|error| {
                 let expression = error.range().and_then(|range| text.get(range));
                 let place = place(path, error.line().unwrap_or(1) + skipped_lines);
                 Fault::syntax(&error, &place, expression.unwrap_or_default())
@@ -66,6 +67,7 @@ impl Template {
             path: path.map(str::to_owned),
             tree,
             skipped_lines,
+            syntax,
             newline,
             final_newlines: count_final_newlines(source),
         })
@@ -128,17 +130,27 @@ impl Template {
         Ok(text)
     }
 
-    pub(super) fn with_own_newlines<'a>(&self, text: &'a str) -> Cow<'a, str> {
+    /// Returns what a piece of the source between tags prints.
+    pub(super) fn plain_text<'a>(&'a self, mut text: &'a str) -> Cow<'a, str> {
+        // MiniJinja trims the line end after `{% raw %}`, which Jinja keeps.
+        let source = self.tree.borrow_owner();
+        if let Some(range) = source.substr_range(text)
+            && let Some(tag) = source[..range.start].strip_suffix('\n')
+            && let Some(inside) = tag.strip_suffix(self.syntax.block_delimiters().1)
+            && let Some(before) = inside.trim_end().strip_suffix("raw")
+            && before
+                .trim_end()
+                .trim_end_matches(['-', '+'])
+                .ends_with(self.syntax.block_delimiters().0)
+        {
+            text = &source[tag.len()..range.end];
+        }
+
         match self.newline.as_str() {
             "\n" => text.into(),
             newline => text.replace('\n', newline).into(),
         }
     }
-}
-
-/// Returns whether Ansible would render a text in a variable.
-pub(super) fn is_template(text: &str) -> bool {
-    text.starts_with(HEADER_START) || ["{{", "{%", "{#"].iter().any(|start| text.contains(start))
 }
 
 /// Splits a source into its header, which is empty if there is none, and the rest.
@@ -153,11 +165,9 @@ pub(super) fn count_final_newlines(text: &str) -> usize {
     text.len() - text.trim_end_matches('\n').len()
 }
 
+/// Returns the file and the line. A variable has neither.
 fn place(path: Option<&str>, line: usize) -> String {
-    path.map_or_else(
-        || "in the value of a variable".to_owned(),
-        |path| format!("{path}:{line}"),
-    )
+    path.map_or_default(|path| format!("{path}:{line}"))
 }
 
 /// Returns the offset of an expression's first operand. The parser's span of `a.b | c` covers only `c`.

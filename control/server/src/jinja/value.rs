@@ -152,12 +152,15 @@ impl Value {
         }
     }
 
-    /// Returns the number of bytes that only this value holds, without those of its items.
+    /// Returns the number of bytes that only this value holds, as a value that has just been made does.
     pub(super) fn own_bytes(&self) -> usize {
+        let in_slot = |item: &Self| size_of::<Self>() + item.own_bytes();
         match self {
             Self::Text(text) if Arc::strong_count(text) == 1 => text.len(),
-            Self::List(list) if Arc::strong_count(list) == 1 => list.items.len() * size_of::<Self>(),
-            Self::Map(map) if Arc::strong_count(map) == 1 => map.entries.len() * 3 * size_of::<Self>(),
+            Self::List(list) if Arc::strong_count(list) == 1 => list.items.iter().map(in_slot).sum(),
+            Self::Map(map) if Arc::strong_count(map) == 1 => {
+                map.entries.iter().map(|(key, item)| in_slot(key) + in_slot(item)).sum()
+            }
             _ => 0,
         }
     }

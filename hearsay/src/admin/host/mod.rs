@@ -1,5 +1,6 @@
 //! `hearsay host`: lists, shows, adds, labels, moves and removes the hosts of the control server.
 
+pub(super) mod ansible;
 mod show;
 
 use std::collections::BTreeMap;
@@ -24,8 +25,13 @@ pub(crate) enum HostCommand {
         /// Choice of hosts, as for `hearsay exec`.
         #[arg(long, default_value = "")]
         on: String,
+        /// Print a dynamic inventory for Ansible, with the groups and the variables.
+        ///
+        /// A label X=true is the group X, any other label k=v is the group k_v, and the cluster is cluster_NAME.
+        #[arg(long)]
+        ansible: bool,
     },
-    /// Show a host with its labels, its machine and its software.
+    /// Show a host with its labels, its variables, its machine and its software.
     Show {
         /// Name of the host.
         name: String,
@@ -66,17 +72,21 @@ pub(crate) enum HostCommand {
         #[arg(long)]
         cluster: String,
     },
-    /// Turn the groups of an Ansible inventory into labels GROUP=true.
+    /// Turn the groups of an Ansible inventory into labels GROUP=true, and store its variables.
     ///
     /// A host also gets the labels of its groups' parents. No host is enrolled. Hosts are matched by name, then by
-    /// `ansible_host`, and then by their gossip address. Other variables and ansible.cfg are not read. The groups all,
+    /// `ansible_host`, and then by their gossip address. ansible.cfg is not read. The groups all,
     /// ungrouped, address, cluster and slots give no label, nor does a group whose name is not valid for one.
     ///
     /// Nothing changes if a host has one of the labels with another value, or would get more than 64 labels. A label is
     /// removed only if the inventory still has both the host and the group, unless --prune is given.
     ///
+    /// A host of the inventory gets exactly the variables that Ansible gives it, also from `group_vars` and `host_vars`
+    /// beside the inventory. Passwords for connections and what Vault has encrypted are left out.
+    ///
     /// With --json, the result has `hosts`, `not_enrolled` and `skipped_groups`. Each of `hosts` has `host`, `alias`,
-    /// `added`, `removed` and `kept`, and `error` if its change has failed.
+    /// `added`, `removed`, `kept` and `variables`, and `error` if its change has failed. `variables` has the names
+    /// that are `added`, `changed` and `removed`.
     Import(import::HostImportArguments),
     /// Remove a host. Its tasks fail, and its agent ends their commands.
     ///
@@ -152,7 +162,10 @@ struct JoinToken {
 impl HostCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
-            Self::Ls { on } => print_hosts(client, &on, json).await,
+            Self::Ls { on, ansible: true } => {
+                ansible::print(client, &parse::<Vec<Host>>(&fetch_hosts(client, &on).await?)?).await
+            }
+            Self::Ls { on, ansible: false } => print_hosts(&fetch_hosts(client, &on).await?, json),
             Self::Show { name } => show::run(client, &name, json).await,
             Self::Add { name, cluster, uses, valid, ssh } => {
                 let mut body = json!({ "cluster": cluster, "uses": uses, "valid": valid });
@@ -230,20 +243,23 @@ fn commands_for_ssh(name: &str, destination: &str, token: &str, valid: &str) -> 
     )
 }
 
-/// Runs `hearsay host ls`. An empty `on` lists all hosts.
-async fn print_hosts(client: &Client, on: &str, json: bool) -> Result<(), Error> {
+/// Returns the JSON of the chosen hosts. An empty `on` chooses all.
+async fn fetch_hosts(client: &Client, on: &str) -> Result<String, Error> {
     let filter = if on.is_empty() {
         String::new()
     } else {
         // Each `@FILE` is replaced by the hosts that it lists. The empty path stands for the working directory.
         format!("?on={}", encode(&target::expand_host_files(on, Path::new(""))?))
     };
-    let text = client.get(&format!("/api/hosts{filter}")).await?;
+    client.get(&format!("/api/hosts{filter}")).await
+}
+
+fn print_hosts(text: &str, json: bool) -> Result<(), Error> {
     if json {
-        return output::print_json(&text);
+        return output::print_json(text);
     }
 
-    let hosts: Vec<Host> = parse(&text)?;
+    let hosts: Vec<Host> = parse(text)?;
     let row = |host: &Host| {
         [
             host.name.clone(),

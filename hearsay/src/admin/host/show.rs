@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use hearsay_control::model::component::Component;
+use hearsay_control::model::inventory::Variable;
 use hearsay_control::services::Report;
 use serde::de::DeserializeOwned;
 
 use super::Host;
+use super::ansible::{StoredVariables, UNREADABLE};
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
@@ -24,11 +26,15 @@ pub(super) async fn run(client: &Client, name: &str, json: bool) -> Result<(), E
     }
 
     let host: Host = parse(&text)?;
+    let stored: StoredVariables = client
+        .get_json(&format!("/api/variables?host={}", encode(name)))
+        .await?;
     let lines = identity_lines(&host)
         .into_iter()
         .chain(machine_lines(&host))
         .filter_map(|(title, value)| Some((title, value.filter(|value| !value.is_empty())?)))
-        .chain(software_lines(&host));
+        .chain(software_lines(&host))
+        .chain(variable_lines(&stored, name));
 
     // The host's agent has supplied most of these texts.
     let rows: Vec<_> = lines.map(|(title, value)| [title.to_owned(), escape(&value)]).collect();
@@ -92,6 +98,19 @@ fn software_lines(host: &Host) -> Vec<(&'static str, String)> {
     let members = members
         .map(|Report { service, role, state, .. }| ("service", format!("{service} {role}: {}", current(state.name()))));
     components.chain(members).collect()
+}
+
+/// Returns a line for each variable. The server shows them only to operators of the host.
+fn variable_lines(stored: &StoredVariables, host: &str) -> Vec<(&'static str, String)> {
+    let line = |(name, value): (&String, &Variable)| {
+        let value = serde_json::to_string(&value.with_text_keys()).expect("all keys are texts");
+        ("variable", format!("{name} = {value}"))
+    };
+    match stored.get(host) {
+        Some(Some(variables)) => variables.iter().map(line).collect(),
+        Some(None) => vec![("variables", UNREADABLE.to_owned())],
+        None => Vec::new(),
+    }
 }
 
 /// Returns a list among a host's facts. It is empty if the agent has reported none.

@@ -19,10 +19,8 @@ const IGNORED_SUFFIXES: [&str; 12] = [
 /// Returns the inventories in a folder and its subfolders, in the order in which Ansible reads them. Fails if there is
 /// none.
 pub(super) fn list_inventories(folder: &Path) -> Result<Vec<PathBuf>, Error> {
-    let mut listing = FolderListing::default();
-    listing.add_folder(folder)?;
-
-    if listing.files.is_empty() {
+    let files = list_files(folder, is_no_inventory)?;
+    if files.is_empty() {
         return Err(Error::Usage(escape(&format!(
             "the folder {} has no inventory: hidden files, {} and names that end with {} are left out",
             folder.display(),
@@ -30,11 +28,22 @@ pub(super) fn list_inventories(folder: &Path) -> Result<Vec<PathBuf>, Error> {
             IGNORED_SUFFIXES.join(" ")
         ))));
     }
+    Ok(files)
+}
+
+/// Returns the files in a folder and its subfolders, sorted by the bytes of their names.
+pub(super) fn list_files(folder: &Path, is_ignored: fn(&Path) -> bool) -> Result<Vec<PathBuf>, Error> {
+    let mut listing = FolderListing {
+        is_ignored,
+        files: Vec::new(),
+        open_folders: Vec::new(),
+    };
+    listing.add_folder(folder)?;
     Ok(listing.files)
 }
 
-#[derive(Default)]
 struct FolderListing {
+    is_ignored: fn(&Path) -> bool,
     files: Vec<PathBuf>,
     /// The real paths of the folders that are being listed, the outermost first.
     open_folders: Vec<PathBuf>,
@@ -52,7 +61,7 @@ impl FolderListing {
         }
 
         self.open_folders.push(real_path);
-        for path in sorted_entries(folder).map_err(|error| unreadable(folder, &error))? {
+        for path in sorted_entries(folder, self.is_ignored).map_err(|error| unreadable(folder, &error))? {
             let metadata = fs::metadata(&path).map_err(|error| unreadable(&path, &error))?;
             if metadata.is_dir() {
                 self.add_folder(&path)?;
@@ -66,20 +75,20 @@ impl FolderListing {
 }
 
 /// Returns the entries of a folder that are not ignored, sorted by the bytes of their names.
-fn sorted_entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name()));
-    let mut names = entries.collect::<io::Result<Vec<_>>>()?;
+fn sorted_entries(folder: &Path, is_ignored: fn(&Path) -> bool) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
+    let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
 
-    names.retain(|name| !is_ignored(name));
-    names.sort();
-    Ok(names.iter().map(|name| folder.join(name)).collect())
+    paths.retain(|path| !is_ignored(path));
+    paths.sort();
+    Ok(paths)
 }
 
-fn is_ignored(name: &OsStr) -> bool {
-    let name = name.to_string_lossy();
+fn is_no_inventory(path: &Path) -> bool {
+    let name = path.file_name().map_or_default(OsStr::to_string_lossy);
     name.starts_with('.') || IGNORED_NAMES.contains(&&*name) || IGNORED_SUFFIXES.iter().any(|end| name.ends_with(end))
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> Error {
+pub(super) fn unreadable(path: &Path, error: &io::Error) -> Error {
     Error::Usage(escape(&format!("cannot read {}: {error}", path.display())))
 }

@@ -1,29 +1,34 @@
-//! `hearsay host import`: reads Ansible inventories, and gives each enrolled host a label `GROUP=true` for each of its
-//! groups.
+//! `hearsay host import`: reads Ansible inventories. Each enrolled host gets a label `GROUP=true` for each of its
+//! groups, and its variables.
 
 mod folder;
 pub(super) mod inventory;
 mod plan;
+mod report;
+mod variable_folders;
+mod variable_plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use hearsay_control::model::inventory::{GROUP_LABEL_VALUE, Variables};
 use serde_json::json;
 
+use super::host::ansible::StoredVariables;
 use super::{input, label};
-use crate::client::Client;
+use crate::client::{Client, encode};
 use crate::error::Error;
 use crate::output::{self, escape};
 use inventory::{CONVERSION_ADVICE, Inventory, ResolvedInventory};
-use plan::{EnrolledHost, GROUP_LABEL_VALUE, ImportPlan, ImportRules, LabelChange};
+use plan::{EnrolledHost, HostChange, ImportPlan, ImportRules};
+use report::LISTED_MAX;
+use variable_folders::FoldersOnDisk;
+use variable_plan::VariableChange;
 
 /// The largest size of an inventory file, in bytes.
 const INVENTORY_BYTES_MAX: usize = 16 << 20;
-
-/// The largest number of names in one warning, and of warnings of one kind.
-const LISTED_MAX: usize = 100;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,7 +39,8 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct HostImportArguments {
-    /// Inventories in INI or YAML, or folders of them, which count as one. - is standard input.
+    /// Inventories in INI, YAML or the JSON of a dynamic one, or folders of them, which
+    /// count as one. - is standard input.
     ///
     /// A file may have 16 MiB. It is YAML if it begins like YAML, or if its name ends with .yml, .yaml or .json. Of a
     /// folder, the files that Ansible ignores are left out. An unreadable file is an error, because --prune would
@@ -75,24 +81,19 @@ impl HostImportArguments {
             plan.hosts.clear();
         }
 
-        for change in plan.hosts.iter_mut().filter(|change| !dry_run && !change.is_empty()) {
-            let removed = change.removed.iter().map(|label| (label.as_str(), None));
-            let added = change
-                .added
-                .iter()
-                .map(|label| (label.as_str(), Some(GROUP_LABEL_VALUE)));
-            let merge: BTreeMap<_, _> = removed.chain(added).collect();
-            change.error = label::merge(client, &change.host, &merge)
-                .await
-                .err()
-                .map(|error| error.to_string());
+        let stored: StoredVariables = client.get_json("/api/variables").await?;
+        plan_variables(&mut plan, &inventory, &files, &stored, &rules)?;
+        plan.drop_unconcerned();
+
+        for change in plan.hosts.iter_mut().filter(|_| !dry_run) {
+            change.error = apply(client, change).await.err().map(|error| error.to_string());
         }
 
-        print_warnings(&plan);
+        report::print_warnings(&plan);
         let printed = if json {
             output::print(json!(plan))
         } else {
-            print_changes(&plan, dry_run)
+            report::print_changes(&plan, dry_run)
         };
         match plan.hosts.iter().filter(|change| change.error.is_some()).count() {
             0 if matches_no_host => Err(Error::Failed(
@@ -106,6 +107,63 @@ impl HostImportArguments {
             ))),
         }
     }
+}
+
+/// Adds the changes of variables to a plan. A host of the inventory gets exactly the variables that it has there.
+fn plan_variables(
+    plan: &mut ImportPlan,
+    inventory: &ResolvedInventory,
+    sources: &[PathBuf],
+    stored: &StoredVariables,
+    rules: &ImportRules,
+) -> Result<(), Error> {
+    let mut folders: Vec<_> = sources
+        .iter()
+        .filter_map(|source| FoldersOnDisk::of_inventory(source))
+        .collect();
+    let mut forbidden = Vec::new();
+    for change in &mut plan.hosts {
+        let wanted = match &change.alias {
+            Some(alias) => inventory
+                .variables
+                .resolve(alias, &inventory.hosts[alias].groups, &mut folders)?,
+            None if rules.prunes_variables() => Variables::new(),
+            None => continue,
+        };
+        match stored.get(&change.host) {
+            Some(stored) => change.variables = VariableChange::new(stored.as_ref(), wanted, inventory.has_listing),
+            None if wanted.is_empty() => {}
+            None => forbidden.push(change.host.clone()),
+        }
+    }
+
+    if let Some(names) = report::join_names(forbidden) {
+        output::warn(format_args!(
+            "warning: no variables are imported for these hosts, which needs the role operator: {names}"
+        ));
+    }
+    Ok(())
+}
+
+/// Sends the change of one host. The variables go first, so that a new label never chooses a host that lacks them.
+async fn apply(client: &Client, change: &HostChange) -> Result<(), Error> {
+    if let Some(variables) = &change.variables.result {
+        // The macro `json!` would sort the keys of mappings.
+        let body = serde_json::to_string(&BTreeMap::from([("variables", variables)])).expect("all keys are texts");
+        client
+            .send("PUT", &format!("/api/hosts/{}/variables", encode(&change.host)), &body)
+            .await?;
+    }
+
+    if change.has_labels() {
+        let removed = change.removed.iter().map(|label| (label.as_str(), None));
+        let added = change
+            .added
+            .iter()
+            .map(|label| (label.as_str(), Some(GROUP_LABEL_VALUE)));
+        label::merge(client, &change.host, &removed.chain(added).collect()).await?;
+    }
+    Ok(())
 }
 
 /// Reads files and folders as one inventory, and prints warnings about their content.
@@ -137,13 +195,11 @@ fn read_inventory(sources: &[PathBuf]) -> Result<ResolvedInventory, Error> {
         let is_yaml = path
             .extension()
             .is_some_and(|extension| matches!(extension.to_str(), Some("yml" | "yaml" | "json")));
-        let locate = |(line, detail): (usize, String)| escape(&format!("{}:{line}: {detail}", name.display()));
-        let warnings = inventory
-            .read(&input::decode(&bytes, name)?, is_yaml)
-            .map_err(|error| Error::Usage(locate(error)))?;
-        for warning in BTreeSet::from_iter(warnings).into_iter().take(LISTED_MAX) {
-            output::warn(format_args!("warning: {}", locate(warning)));
-        }
+        let warnings = inventory.read(&input::decode(&bytes, name)?, is_yaml);
+        report::warn_about_file(
+            name,
+            warnings.map_err(|error| Error::Usage(report::locate(name, error)))?,
+        );
     }
 
     let resolved = inventory
@@ -157,80 +213,4 @@ fn read_inventory(sources: &[PathBuf]) -> Result<ResolvedInventory, Error> {
     }
 
     Ok(resolved)
-}
-
-/// Warns about skipped groups, hosts that are not enrolled, and labels that only `--prune` would remove.
-fn print_warnings(plan: &ImportPlan) {
-    for (group, reason) in plan.skipped_groups.iter().take(LISTED_MAX) {
-        output::warn(escape(&format!("warning: the group `{group}` is skipped: {reason}")));
-    }
-    if let Some(names) = join_names(plan.not_enrolled.keys().cloned().collect()) {
-        output::warn(format_args!(
-            "warning: not enrolled: {names}. After `hearsay host add`, import again"
-        ));
-    }
-    let kept = plan.hosts.iter().flat_map(|change| {
-        change
-            .kept
-            .iter()
-            .map(move |label| format!("{label} on {}", change.host))
-    });
-    if let Some(labels) = join_names(kept.collect()) {
-        output::warn(format_args!(
-            "this import does not give these labels, which stay without --prune: {labels}"
-        ));
-    }
-}
-
-/// Joins up to `LISTED_MAX` names for a warning, or returns `None` if there are none.
-fn join_names(mut names: Vec<String>) -> Option<String> {
-    let more = names.len().saturating_sub(LISTED_MAX);
-    names.truncate(LISTED_MAX);
-    let more = if more > 0 {
-        format!(" and {more} more, which --json lists")
-    } else {
-        String::new()
-    };
-    (!names.is_empty()).then(|| escape(&names.join(", ")) + &more)
-}
-
-/// Prints a line for each host whose labels change, and a summary.
-fn print_changes(plan: &ImportPlan, is_dry_run: bool) -> Result<(), Error> {
-    let row = |change: &LabelChange| {
-        let alias = change
-            .alias
-            .as_ref()
-            .filter(|alias| **alias != change.host)
-            .map(|alias| format!(" ({})", escape(alias)));
-        let signed = |sign, labels: &[String]| labels.iter().map(|label| format!("{sign}{label}")).collect::<Vec<_>>();
-        let labels = [signed('+', &change.added), signed('-', &change.removed)]
-            .concat()
-            .join(" ");
-        let result = change
-            .error
-            .as_ref()
-            .map_or(labels, |error| format!("FAILED  {}", escape(error)));
-        [change.host.clone() + &alias.unwrap_or_default(), result]
-    };
-
-    let rows: Vec<_> = plan.hosts.iter().filter(|change| !change.is_empty()).map(row).collect();
-    if !rows.is_empty() {
-        output::print(output::table(&rows))?;
-    }
-
-    let changed = plan
-        .hosts
-        .iter()
-        .filter(|change| !change.is_empty() && change.error.is_none())
-        .count();
-    let unchanged = plan
-        .hosts
-        .iter()
-        .filter(|change| change.is_empty() && change.alias.is_some())
-        .count();
-    let verb = if is_dry_run { "would change" } else { "changed" };
-    output::print(format_args!(
-        "hosts: {changed} {verb}, {unchanged} unchanged, {} not enrolled",
-        plan.not_enrolled.len()
-    ))
 }

@@ -6,13 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Result, anyhow, bail};
 use hearsay_control::model::host::LABELS_MAX;
+use hearsay_control::model::inventory::{GROUP_LABEL_VALUE, group_names};
 use hearsay_control::model::{select, text};
 use serde::{Deserialize, Serialize};
 
 use super::inventory::{InventoryHost, ResolvedInventory};
-
-/// The value of a group's label.
-pub(super) const GROUP_LABEL_VALUE: &str = "true";
+use super::variable_plan::VariableChange;
 
 /// The labels that have a special meaning to the server, and that no group may therefore set.
 const RESERVED_LABELS: [&str; 3] = ["address", "cluster", "slots"];
@@ -21,6 +20,7 @@ const RESERVED_LABELS: [&str; 3] = ["address", "cluster", "slots"];
 #[derive(Debug, Deserialize)]
 pub(super) struct EnrolledHost {
     pub(super) name: String,
+    cluster: String,
     labels: BTreeMap<String, String>,
     gossip_address: String,
 }
@@ -34,6 +34,7 @@ pub(super) struct ImportRules {
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     prefix: String,
     /// Also remove every other label with the value true and that prefix, even from hosts that the inventory lacks.
+    /// Without --prefix, those hosts also lose their variables.
     #[arg(long)]
     prune: bool,
     /// Let web1.example.org stand for the host web1, and the reverse.
@@ -44,17 +45,17 @@ pub(super) struct ImportRules {
 /// The changes that an import makes, and the parts of the inventory that it cannot use.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct ImportPlan {
-    /// The chosen hosts that are in the inventory, or that have a label which could come from a group.
-    pub(super) hosts: Vec<LabelChange>,
+    /// The chosen hosts that are in the inventory, or that have a label or variables which could come from it.
+    pub(super) hosts: Vec<HostChange>,
     /// The inventory's hosts that match no enrolled host, each with its chosen groups.
     pub(super) not_enrolled: BTreeMap<String, BTreeSet<String>>,
     /// The groups that cannot become labels, each with the reason.
     pub(super) skipped_groups: BTreeMap<String, String>,
 }
 
-/// The changes to the labels of one enrolled host.
+/// The changes to the labels and variables of one enrolled host.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct LabelChange {
+pub(super) struct HostChange {
     pub(super) host: String,
     /// The host's name in the inventory, or `None` if it is not there.
     pub(super) alias: Option<String>,
@@ -62,6 +63,7 @@ pub(super) struct LabelChange {
     pub(super) removed: Vec<String>,
     /// The labels that the inventory does not ask for, but that stay because `--prune` was not given.
     pub(super) kept: Vec<String>,
+    pub(super) variables: VariableChange,
     /// The reason why the server did not make the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) error: Option<String>,
@@ -95,7 +97,12 @@ impl ImportPlan {
         for host in enrolled.iter().filter(|host| is_chosen(&host.name)) {
             let alias = aliases.get(host.name.as_str()).copied();
             let groups = alias.into_iter().flat_map(|alias| &inventory.hosts[alias].groups);
-            let wanted: BTreeSet<&String> = groups.filter_map(|group| labels.get(group)).collect();
+            let mut wanted: BTreeSet<&String> = groups.filter_map(|group| labels.get(group)).collect();
+            if inventory.has_listing {
+                // `host ls --ansible` also lists groups that stand for the cluster, and for labels with other values.
+                let own = group_names(&host.cluster, &host.labels);
+                wanted.retain(|label| host.labels.contains_key(*label) || !own.contains(*label));
+            }
 
             let unwanted = host.labels.iter().filter(|&(label, value)| {
                 value == GROUP_LABEL_VALUE && label.starts_with(&rules.prefix) && !wanted.contains(label)
@@ -105,19 +112,16 @@ impl ImportPlan {
                 .map(|(label, _)| label.clone())
                 .partition(|label| rules.prune || (alias.is_some() && group_labels.contains(label)));
 
-            let change = LabelChange {
+            let change = HostChange {
                 host: host.name.clone(),
                 alias: alias.map(str::to_owned),
                 added: host.missing_labels(&wanted)?,
                 removed,
                 kept,
-                error: None,
+                ..HostChange::default()
             };
             change.check_label_count(host)?;
-
-            if change.alias.is_some() || !change.is_empty() || !change.kept.is_empty() {
-                plan.hosts.push(change);
-            }
+            plan.hosts.push(change);
         }
 
         let paired: BTreeSet<&str> = aliases.into_values().collect();
@@ -134,11 +138,21 @@ impl ImportPlan {
             .collect();
         Ok(plan)
     }
+
+    /// Drops the hosts about which there is nothing to say.
+    pub(super) fn drop_unconcerned(&mut self) {
+        self.hosts
+            .retain(|change| change.alias.is_some() || !change.is_empty() || !change.kept.is_empty());
+    }
 }
 
-impl LabelChange {
+impl HostChange {
     pub(super) fn is_empty(&self) -> bool {
-        self.added.is_empty() && self.removed.is_empty()
+        !self.has_labels() && self.variables.result.is_none()
+    }
+
+    pub(super) fn has_labels(&self) -> bool {
+        !self.added.is_empty() || !self.removed.is_empty()
     }
 
     /// Fails if the change would give `host` too many labels.
@@ -160,6 +174,12 @@ impl LabelChange {
 }
 
 impl ImportRules {
+    /// Returns whether the hosts that the inventory lacks lose their variables. With a prefix, the inventory is one of
+    /// several.
+    pub(super) fn prunes_variables(&self) -> bool {
+        self.prune && self.prefix.is_empty()
+    }
+
     /// Returns the groups that `--groups` chooses. Fails for a term that fits no group, because with `--prune` a
     /// mistyped name would remove labels.
     fn choose_groups<'a>(&self, groups: &'a BTreeSet<String>) -> Result<BTreeSet<&'a String>> {
@@ -338,6 +358,7 @@ mod tests {
                 .collect();
             EnrolledHost {
                 name: words[0].to_owned(),
+                cluster: "default".to_owned(),
                 labels,
                 gossip_address: format!("{}:7946", words[1]),
             }
@@ -349,6 +370,10 @@ mod tests {
             |_| true,
             rules,
         )
+        .map(|mut plan| {
+            plan.drop_unconcerned();
+            plan
+        })
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The filters that choose from lists, transform, order and combine them.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use indexmap::IndexSet;
@@ -65,6 +66,15 @@ pub(super) fn find(name: &str) -> Option<RunningFilter> {
 
 fn or_undefined(item: Option<&Value>) -> Value {
     item.cloned().unwrap_or_else(Value::undefined)
+}
+
+/// Returns the items of a value. Some filters take `None` and any other false value for an empty list.
+fn items_unless_false(input: &Value) -> Result<Cow<'_, [Value]>> {
+    if input.is_true()? {
+        input.items()
+    } else {
+        Ok(Cow::default())
+    }
 }
 
 fn first_of(arguments: &mut Arguments) -> Result<Value> {
@@ -137,7 +147,7 @@ fn join(run: &mut Run<'_>, input: &Value, arguments: Arguments) -> Result<Value>
 }
 
 fn map(run: &mut Run<'_>, input: &Value, mut arguments: Arguments) -> Result<Value> {
-    let items = input.items()?;
+    let items = items_unless_false(input)?;
     if arguments.positional.is_empty() {
         let [attribute, default] = arguments.bind(["attribute", "default"])?;
         let or_default = |value: Value| {
@@ -179,7 +189,7 @@ fn choose(
     mut arguments: Arguments,
     wanted: bool,
 ) -> Result<Value> {
-    let items = input.items()?;
+    let items = items_unless_false(input)?;
     let test = first_of(&mut arguments).ok();
 
     let mut chosen = Vec::new();

@@ -10,7 +10,7 @@ mod texts;
 mod yaml;
 
 use super::arguments::Arguments;
-use super::fault::{Fault, Result, fail};
+use super::fault::{Fault, FaultKind, Result, fail};
 use super::run::Run;
 use super::value::Value;
 
@@ -55,7 +55,8 @@ pub(super) fn keep_undefined(result: Result<Value>) -> Result<Value> {
 
 fn default(input: Value, arguments: Arguments) -> Result<Value> {
     let [default, replaces_false] = arguments.bind(["default_value", "boolean"])?;
-    let is_replaced = input.is_undefined() || (replaces_false.flag_or(false)? && !input.is_true()?);
+    let is_missing = matches!(&input, Value::Fault(fault) if fault.kind() == FaultKind::Undefined);
+    let is_replaced = is_missing || (replaces_false.flag_or(false)? && !input.is_true()?);
     Ok(if is_replaced {
         default.value.unwrap_or_else(|| "".into())
     } else {

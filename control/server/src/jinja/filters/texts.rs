@@ -4,7 +4,7 @@ use super::PureFilter;
 use crate::jinja::arguments::{Arguments, Parameter};
 use crate::jinja::fault::{Result, fail};
 use crate::jinja::value::{Value, check_size};
-use crate::jinja::{methods, python};
+use crate::jinja::{formats, methods, python};
 
 pub(super) fn find(name: &str) -> Option<PureFilter> {
     Some(match name {
@@ -62,7 +62,7 @@ fn format(input: &Value, arguments: Arguments) -> Result<Value> {
         (true, false) => Value::map(methods::entries_of(arguments)?),
         (false, false) => fail!("`format` takes its values either all with names or all without"),
     };
-    python::format_percent(&python::str(input)?, &values)
+    formats::percent(&python::str(input)?, &values)
 }
 
 fn indent(input: &Value, arguments: Arguments) -> Result<Value> {

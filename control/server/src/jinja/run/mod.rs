@@ -87,7 +87,7 @@ impl<'a> Run<'a> {
         Ok(match output.finish() {
             Value::Text(text) => {
                 let missing = template.final_newlines.saturating_sub(count_final_newlines(&text));
-                [&*text, &template.newline.repeat(missing)].concat().into()
+                [&*text, &"\n".repeat(missing)].concat().into()
             }
             Value::List(list) if list.is_tuple => Value::list(list.items.clone()),
             value => value,
@@ -105,6 +105,8 @@ impl<'a> Run<'a> {
                 Value::map(self.secrets.iter().map(entry).collect())
             }
             (_, Some(value)) => value.clone(),
+            // As in Ansible, `hostvars` lacks these two.
+            ("ansible_host", None) => self.variable(host, "inventory_hostname"),
             ("ansible_managed", None) => "Ansible managed".into(),
             (_, None) => Value::Fault(missing_variable(name)),
         }

@@ -8,7 +8,7 @@ use super::Run;
 use super::output::Output;
 use super::scope::{Loop, Object, Scope};
 use crate::jinja::fault::{Fault, Result, fail};
-use crate::jinja::value::Value;
+use crate::jinja::value::{Entries, Value};
 
 impl<'a> Run<'a> {
     pub(super) fn run_all(&mut self, body: &'a [Stmt<'a>], scope: &Rc<Scope<'a>>, output: &mut Output) -> Result<()> {
@@ -32,8 +32,10 @@ impl<'a> Run<'a> {
         output: &mut Output,
     ) -> Result<()> {
         match statement {
-            Stmt::EmitRaw(text) if text.raw.is_empty() => Ok(()),
-            Stmt::EmitRaw(text) => output.push_text(&scope.template.with_own_newlines(text.raw)),
+            Stmt::EmitRaw(text) => match &*scope.template.plain_text(text.raw) {
+                "" => Ok(()),
+                text => output.push_text(text),
+            },
             Stmt::EmitExpr(print) => self.print(&print.expr, scope, output),
             Stmt::IfCond(condition) => self.run_if(condition, scope, output),
             Stmt::ForLoop(each) => {
@@ -160,7 +162,7 @@ impl<'a> Run<'a> {
         }
 
         // A list that the loop still held could not be appended to.
-        self.objects[id] = Object::Namespace(Default::default());
+        self.objects[id] = Object::Namespace(Entries::new());
         self.allocate(size_of::<Object<'_>>())
     }
 

@@ -2,8 +2,9 @@
 //! would split it.
 
 use anyhow::{Context, Result, anyhow, bail};
+use hearsay_control::model::inventory::Variables;
 
-use super::{Diagnostic, Inventory};
+use super::{Diagnostic, Inventory, literals, variables};
 
 /// The kind of a section: `[GROUP]`, `[GROUP:children]` or `[GROUP:vars]`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -13,8 +14,9 @@ enum SectionKind {
     Variables,
 }
 
-/// Adds the hosts and groups of an INI file to an inventory. An error has the number of its line.
-pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Diagnostic> {
+/// Adds the hosts, groups and variables of an INI file to an inventory, and returns the warnings.
+pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Diagnostic>, Diagnostic> {
+    let mut warnings = Vec::new();
     let mut group = "ungrouped";
     let mut section = SectionKind::Hosts;
     // A group may be mentioned before its own section, so such references are collected and checked at the end.
@@ -37,8 +39,18 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Diagnost
         }
 
         match section {
-            SectionKind::Hosts => read_host(line, group, inventory).map_err(at_line)?,
-            SectionKind::Variables if line.contains('=') => {}
+            SectionKind::Hosts => {
+                let words = split_words(line).context("a quote is not closed, or a backslash ends the line");
+                let words = words.map_err(at_line)?;
+                if let Some((pattern, assignments)) = split_host(&words).map_err(at_line)? {
+                    let variables = read_variables(assignments, number, &mut warnings);
+                    inventory.add_hosts(group, pattern, variables).map_err(at_line)?;
+                }
+            }
+            SectionKind::Variables if let Some((name, value)) = line.split_once('=') => {
+                let variables = read_variables(vec![(name.trim(), value.trim())], number, &mut warnings);
+                inventory.variables.add_to_group(group, variables).map_err(at_line)?;
+            }
             SectionKind::Variables => return Err(at_line(anyhow!("[{group}:vars] needs NAME=VALUE on each line"))),
             SectionKind::Children => {
                 let (child, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
@@ -66,7 +78,7 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Diagnost
     for (parent, child) in children {
         inventory.add_child(parent, child);
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// The hint in errors whose likely cause is a comment in the wrong syntax.
@@ -106,27 +118,30 @@ fn parse_heading(line: &str) -> Result<Option<(&str, SectionKind)>> {
     Ok(Some((group, section)))
 }
 
-fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<()> {
-    let words = split_words(line).context("a quote is not closed, or a backslash ends the line")?;
+/// The name of a variable, and the text of its value.
+type Assignment<'a> = (&'a str, &'a str);
+
+/// Splits the words of a host's line into its pattern and its variables.
+fn split_host(words: &[String]) -> Result<Option<(&str, Vec<Assignment<'_>>)>> {
     let Some((pattern, variables)) = words.split_first() else {
-        return Ok(());
+        return Ok(None);
     };
     if pattern == "---" {
         bail!("`---` belongs to YAML, but the lines before it do not");
     }
 
-    let mut address = None;
-    for variable in variables {
-        match variable.split_once('=') {
-            Some(("ansible_host", value)) => address = Some(value.trim_matches(['"', '\''])),
-            Some(_) => {}
-            None => {
-                bail!("only NAME=VALUE may follow the host `{pattern}`. {COMMENT_HINT}");
-            }
-        }
-    }
+    let Some(assignments) = variables.iter().map(|variable| variable.split_once('=')).collect() else {
+        bail!("only NAME=VALUE may follow the host `{pattern}`. {COMMENT_HINT}");
+    };
+    Ok(Some((pattern, assignments)))
+}
 
-    inventory.add_hosts(group, pattern, address)
+fn read_variables(assignments: Vec<Assignment<'_>>, line: usize, warnings: &mut Vec<Diagnostic>) -> Variables {
+    let imported = assignments
+        .into_iter()
+        .filter(|(name, _)| !variables::is_password(name));
+    let mut parse = |text| literals::parse(text).unwrap_or_else(|reason| variables::withhold(reason, line, warnings));
+    imported.map(|(name, value)| (name.to_owned(), parse(value))).collect()
 }
 
 /// Splits a line into words at spaces and tabs, up to a `#`. Quotes and backslashes make these characters literal.
@@ -146,6 +161,10 @@ fn split_words(line: &str) -> Option<Vec<String>> {
                 word.get_or_insert_default();
             }
             (Some(open), _) if open == character => quote = None,
+            // Within double quotes, a backslash escapes only a quote or a backslash.
+            (Some('"'), '\\') if !characters.as_str().starts_with(['"', '\\']) => {
+                word.get_or_insert_default().push('\\')
+            }
             (None | Some('"'), '\\') => word.get_or_insert_default().push(characters.next()?),
             _ => word.get_or_insert_default().push(character),
         }

@@ -1,17 +1,27 @@
-//! Reads Ansible's static inventories for `hearsay host import`, as far as they say which host is in which group.
+//! Reads Ansible's inventories for `hearsay host import`: which host is in which group, and their variables.
 //!
-//! Variables may hold passwords, so only `ansible_host` is kept, and no error message quotes a value.
+//! Variables may hold passwords, so no error message quotes a value.
 
+mod document;
 mod ini;
+mod listing;
+mod literals;
 mod pattern;
+mod scalars;
 #[cfg(test)]
 mod tests;
+pub(super) mod variables;
 mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use anyhow::{Result, anyhow, bail};
+use hearsay_control::model::inventory::{Variable, Variables};
 use hearsay_control::model::text;
+
+use listing::Listing;
+use variables::InlineVariables;
 
 /// The groups that every inventory has. They do not become labels.
 const IMPLICIT_GROUPS: [&str; 2] = ["all", "ungrouped"];
@@ -19,7 +29,7 @@ const IMPLICIT_GROUPS: [&str; 2] = ["all", "ungrouped"];
 /// The largest number of hosts in an inventory.
 const HOSTS_MAX: usize = 100_000;
 
-/// The limit on the work for one inventory, counted in entries and group memberships. Ranges, YAML aliases and child
+/// The limit on the work for one inventory, counted in entries, values and memberships. Ranges, YAML aliases and child
 /// groups let a short file stand for a huge number of them.
 const WORK_MAX: usize = 2_000_000;
 
@@ -39,9 +49,14 @@ pub(super) struct Inventory {
     hosts: BTreeMap<String, InventoryHost>,
     /// The child groups of each group.
     groups: BTreeMap<String, BTreeSet<String>>,
-    /// The work done so far, which `WORK_MAX` limits.
-    work_done: usize,
+    variables: InlineVariables,
+    has_listing: bool,
+    work: Work,
 }
+
+/// The work done so far, which `WORK_MAX` limits.
+#[derive(Debug, Default)]
+struct Work(usize);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct InventoryHost {
@@ -51,10 +66,28 @@ pub(super) struct InventoryHost {
 }
 
 /// An inventory in which each host is also in the ancestors of its groups, and the implicit groups are gone.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct ResolvedInventory {
     pub(super) hosts: BTreeMap<String, InventoryHost>,
     pub(super) groups: BTreeSet<String>,
+    pub(super) variables: InlineVariables,
+    /// Whether one of the files is the JSON of a dynamic inventory.
+    pub(super) has_listing: bool,
+}
+
+impl Work {
+    /// Counts more work, and fails once the limit is exceeded.
+    fn count(&mut self, amount: usize) -> Result<()> {
+        self.0 += amount;
+        if self.0 > WORK_MAX {
+            bail!("the inventory stands for more than {WORK_MAX} entries, values and memberships: split it");
+        }
+        Ok(())
+    }
+
+    fn count_at(&mut self, line: usize, amount: usize) -> Result<(), Diagnostic> {
+        self.count(amount).map_err(|error| (line, format!("{error:#}")))
+    }
 }
 
 impl Inventory {
@@ -71,10 +104,13 @@ impl Inventory {
             self.add_group(name).map_err(|error| (1, format!("{error:#}")))?;
         }
 
-        if is_named_yaml || is_yaml(text) {
+        if let Ok(listing) = serde_json::from_str::<Listing>(text) {
+            self.has_listing = true;
+            listing.add_to(self).map_err(|error| (1, format!("{error:#}")))
+        } else if is_named_yaml || is_yaml(text) {
             yaml::read(text, self)
         } else {
-            ini::read(text, self).map(|()| Vec::new())
+            ini::read(text, self)
         }
     }
 
@@ -88,7 +124,8 @@ impl Inventory {
         let ancestors = self.ancestors()?;
         let mut hosts = std::mem::take(&mut self.hosts);
         for host in hosts.values_mut() {
-            self.count_work(host.groups.iter().map(|group| ancestors[group].len()).sum())?;
+            self.work
+                .count(host.groups.iter().map(|group| ancestors[group].len()).sum())?;
             let inherited: Vec<String> = host
                 .groups
                 .iter()
@@ -104,10 +141,15 @@ impl Inventory {
             .into_keys()
             .filter(|group| !IMPLICIT_GROUPS.contains(&group.as_str()))
             .collect();
-        Ok(ResolvedInventory { hosts, groups })
+        Ok(ResolvedInventory {
+            hosts,
+            groups,
+            variables: self.variables,
+            has_listing: self.has_listing,
+        })
     }
 
-    /// Returns the ancestors of each group, or an error if the groups form a cycle.
+    /// Returns the ancestors of each group, or an error if the groups form a cycle. Also notes the depth of each.
     ///
     /// This is a topological sort: a group is visited after all its parents, so a group in a cycle is never visited.
     fn ancestors(&mut self) -> Result<BTreeMap<String, BTreeSet<String>>> {
@@ -131,8 +173,16 @@ impl Inventory {
         let mut ancestors = BTreeMap::<String, BTreeSet<String>>::new();
         while let Some(group) = ready.pop() {
             let inherited = ancestors.entry(group.to_owned()).or_default().clone();
+            // A group without a parent is a child of `all`.
+            let depth = *self
+                .variables
+                .depths
+                .entry(group.to_owned())
+                .or_insert(usize::from(group != "all"));
             for child in &groups[group] {
-                self.count_work(inherited.len() + 1)?;
+                let child_depth = self.variables.depths.entry(child.clone()).or_default();
+                *child_depth = (depth + 1).max(*child_depth);
+                self.work.count(inherited.len() + 1)?;
                 ancestors
                     .entry(child.clone())
                     .or_default()
@@ -164,7 +214,7 @@ impl Inventory {
     fn add_group(&mut self, name: &str) -> Result<()> {
         text::check("the name of the group", name, NAME_BYTES_MAX)?;
         self.groups.entry(name.to_owned()).or_default();
-        self.count_work(1)
+        self.work.count(1)
     }
 
     /// Makes one group a child of another. The caller must also add the child with `add_group`, before or afterwards.
@@ -176,15 +226,28 @@ impl Inventory {
     }
 
     /// Adds the hosts that a pattern such as `web[1:9]` stands for to a group, which must have been added before.
-    fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<()> {
+    fn add_hosts(&mut self, group: &str, pattern: &str, variables: Variables) -> Result<()> {
         text::check("the name of the host", pattern, NAME_BYTES_MAX)?;
+        let variables = Rc::new(variables);
+        // A text with whitespace is not an address, but a template.
+        let address = variables.get("ansible_host").and_then(Variable::as_text);
+        let address = address.filter(|address| !address.contains(char::is_whitespace));
         if let Some(address) = address {
             text::check("`ansible_host`", address, NAME_BYTES_MAX)?;
         }
 
-        let names = pattern::expand(pattern)?;
-        self.count_work(names.len())?;
+        let (names, port) = pattern::expand(pattern)?;
+        let port = Rc::new(Variables::from_iter(
+            port.map(|port| ("ansible_port".to_owned(), Variable::Integer(port.into()))),
+        ));
+        self.work.count(names.len())?;
         for name in names {
+            // Ansible takes the port only from the first mention of a host.
+            if !self.hosts.contains_key(&name) {
+                self.variables.add_to_host(&name, &port);
+            }
+            self.variables.add_to_host(&name, &variables);
+
             let host = self.hosts.entry(name).or_default();
             host.groups.insert(group.to_owned());
             if let Some(address) = address {
@@ -194,15 +257,6 @@ impl Inventory {
 
         if self.hosts.len() > HOSTS_MAX {
             bail!("the inventory has more than {HOSTS_MAX} hosts: split it");
-        }
-        Ok(())
-    }
-
-    /// Counts work against `WORK_MAX`, and fails once the limit is exceeded.
-    fn count_work(&mut self, amount: usize) -> Result<()> {
-        self.work_done += amount;
-        if self.work_done > WORK_MAX {
-            bail!("the inventory stands for more than {WORK_MAX} entries and memberships: split it");
         }
         Ok(())
     }

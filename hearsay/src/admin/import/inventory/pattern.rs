@@ -12,8 +12,8 @@ use super::HOSTS_MAX;
 /// The letters in the order in which a range takes them.
 const LETTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// Returns the host names that a pattern stands for, without its port.
-pub(super) fn expand(pattern: &str) -> Result<Vec<String>> {
+/// Returns the host names that a pattern stands for, and its port.
+pub(super) fn expand(pattern: &str) -> Result<(Vec<String>, Option<u16>)> {
     if pattern.is_empty() || pattern.ends_with(':') {
         bail!("`{pattern}` is no host: write a name, and after a `:` its port");
     }
@@ -21,6 +21,11 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>> {
     let invalid = || anyhow!("`{pattern}` has an invalid range: write web[1:9], web[01:20], web[0:8:2] or db-[a:f]");
     let mut names = vec![String::new()];
     let mut rest = without_port(pattern);
+    let port = pattern
+        .rsplit(':')
+        .next()
+        .filter(|_| rest != pattern)
+        .and_then(|port| port.parse().ok());
     while let Some((before, after)) = rest.split_once('[') {
         let (range, after) = after.split_once(']').ok_or_else(invalid)?;
         let values = range_values(range)
@@ -36,7 +41,7 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>> {
         rest = after;
     }
 
-    Ok(names.into_iter().map(|name| name + rest).collect())
+    Ok((names.into_iter().map(|name| name + rest).collect(), port))
 }
 
 /// Removes a trailing `:PORT` from a pattern, and the brackets of `[ADDRESS]:PORT`.

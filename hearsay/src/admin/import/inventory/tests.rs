@@ -65,7 +65,8 @@ fn both_formats_give_the_same_groups() {
     assert_eq!(resolved.hosts["w08.eu"].address.as_deref(), Some("10.0.0.1"));
     assert_eq!(Vec::from_iter(&resolved.groups), ["db", "empty", "prod", "web"]);
 
-    assert_eq!(read(YAML).unwrap(), resolved);
+    let yaml = read(YAML).unwrap();
+    assert_eq!((&yaml.hosts, &yaml.groups), (&resolved.hosts, &resolved.groups));
 
     // A lookalike is an empty group whose name differs from that of a group with hosts only in case or punctuation.
     let mistyped = read(&YAML.replace("{web:", "{Web:")).unwrap();
@@ -125,7 +126,7 @@ fn aliases_cannot_multiply_without_limit() {
 
     // Starting close to the limit on work keeps the test fast.
     let mut inventory = Inventory {
-        work_done: WORK_MAX - 10_000,
+        work: Work(WORK_MAX - 10_000),
         ..Inventory::default()
     };
     let is_named_yaml = true;
@@ -147,7 +148,7 @@ fn a_damaged_inventory_is_refused_or_consistent() {
         }
 
         let text = String::from_iter(text);
-        if let Ok(ResolvedInventory { hosts, groups }) = read(&text) {
+        if let Ok(ResolvedInventory { hosts, groups, .. }) = read(&text) {
             assert!(hosts.values().all(|host| host.groups.is_subset(&groups)), "{text}");
             accepted += 1;
         }
