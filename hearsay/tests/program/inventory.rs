@@ -222,3 +222,73 @@ fn several_hosts_are_labelled_at_once_but_never_stripped() {
     );
     assert_eq!(host_labels(&demo), ["env=test,role=web", "rack=1,role=web", "rack=1"]);
 }
+
+#[test]
+fn variables_are_imported_with_ansibles_precedence_and_listed_for_ansible() {
+    let demo = Demo::up("2");
+    demo.run_ok(&["host", "label", "h1", "rack=7"]);
+    fs::create_dir_all(demo.0.path("group_vars/web")).unwrap();
+    fs::create_dir_all(demo.0.path("host_vars")).unwrap();
+    let hosts = demo.0.write(
+        "hosts",
+        "h2\n[web]\nh1:2222 b=4 ansible_password=hunter2\n[web:vars]\na=0\n",
+    );
+    demo.0.write("group_vars/all.yml", "a: 1\nb: 1\n");
+    demo.0
+        .write("group_vars/web/main.yml", "ports: {443: no, 80: 0644}\nb: 2\n");
+    demo.0
+        .write("host_vars/h2", "key: !vault |\n  $ANSIBLE_VAULT;1.1;AES256\n  00\n");
+
+    let changes = "h1  +web  variables: +a +ansible_port +b +ports\nh2  variables: +a +b +key\n";
+    let dry_run = demo.run(&["host", "import", &hosts, "--dry-run"]);
+    assert!(dry_run.stdout.starts_with(changes), "{dry_run:?}");
+    assert!(
+        dry_run
+            .stderr
+            .contains("host_vars/h2:1: this value is not imported, because Vault"),
+        "{dry_run:?}"
+    );
+    assert!(demo.run_ok(&["host", "import", &hosts]).starts_with(changes));
+
+    let shown = demo.run_ok(&["host", "show", "h1"]);
+    let variables: Vec<&str> = shown
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix("variable")?.trim()))
+        .collect();
+    assert_eq!(
+        variables,
+        [
+            "a = 1",
+            "ansible_port = 2222",
+            "b = 4",
+            r#"ports = {"443":false,"80":420}"#
+        ]
+    );
+
+    let listed = demo.run_ok(&["host", "ls", "--ansible"]);
+    let inventory: Value = serde_json::from_str(&listed).unwrap();
+    assert_eq!(inventory["rack_7"]["hosts"], serde_json::json!(["h1"]));
+    assert_eq!(inventory["_meta"]["hostvars"]["h2"]["b"], 1);
+
+    // The listing is in a folder of its own, where no `group_vars` add to it.
+    let unchanged = "hosts: 0 changed, 2 unchanged, 0 not enrolled\n";
+    fs::create_dir(demo.0.path("listed")).unwrap();
+    assert_eq!(
+        demo.run_ok(&["host", "import", &demo.0.write("listed/hosts", &listed), "--prune"]),
+        unchanged
+    );
+    assert_eq!(demo.run_ok(&["host", "import", &hosts]), unchanged);
+
+    demo.0.write("group_vars/all.yml", "a: {{ b }}\n");
+    let refused = demo.run(&["host", "import", &hosts]);
+    assert!(
+        refused.code == Some(2) && refused.stderr.contains("all.yml:1: "),
+        "{refused:?}"
+    );
+
+    demo.0.write("group_vars/all.yml", "a: 2\n");
+    assert!(
+        demo.run_ok(&["host", "import", &hosts])
+            .starts_with("h1  variables: ~a\nh2  variables: ~a -b\n")
+    );
+}

@@ -2,6 +2,7 @@
 //! missing, and the removal of jobs.
 
 mod named;
+mod variables;
 
 use std::fs;
 use std::path::Path;

@@ -157,3 +157,38 @@ fn a_damaged_inventory_is_refused_or_consistent() {
     // Between 10% and 90% must be accepted, so that the test covers both outcomes.
     assert!((400..3600).contains(&accepted), "{accepted}");
 }
+
+#[test]
+fn values_have_the_types_that_ansible_gives_them() {
+    let json = |value: Result<Variable, &str>| {
+        value.map_or("refused".to_owned(), |value| serde_json::to_string(&value).unwrap())
+    };
+
+    // Each row has a text, and its value in YAML and in INI.
+    for (text, yaml, ini) in [
+        ("no", "false", r#""no""#),
+        ("True", "true", "true"),
+        ("None", r#""None""#, "null"),
+        ("-1_000", "-1000", "-1000"),
+        ("0644", "420", r#""0644""#),
+        ("0o644", r#""0o644""#, "420"),
+        ("089", r#""089""#, r#""089""#),
+        ("1:30", "90", r#""1:30""#),
+        ("80:80", r#""80:80""#, r#""80:80""#),
+        ("1.10", "1.1", "1.1"),
+        ("1e3", r#""1e3""#, "1000.0"),
+        ("10.0.0.1", r#""10.0.0.1""#, r#""10.0.0.1""#),
+        ("1,2", r#""1,2""#, "[1,2]"),
+        ("99999999999999999999", "refused", "refused"),
+        ("2024-01-01 10:00:00", "refused", r#""2024-01-01 10:00:00""#),
+    ] {
+        assert_eq!(
+            [json(scalars::of_yaml(text)), json(literals::parse(text))],
+            [yaml, ini],
+            "{text}"
+        );
+    }
+
+    let nested = literals::parse(r#"{'z': [1, (2,)], "a": 'b\n' "c"}  # comment"#);
+    assert_eq!(json(nested), r#"{"z":[1,[2]],"a":"b\nc"}"#);
+}
