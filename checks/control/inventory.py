@@ -1,13 +1,14 @@
 #!/usr/bin/env -S python3 -B
-"""`host import` finds the hosts and groups that `ansible-inventory --list` does."""
+"""`host import` finds the hosts, groups and variables that `ansible-inventory --list` does."""
 # programs: hearsay
 # needs: pip:ansible-core,kolla-ansible isolated
-# minutes: 2
+# minutes: 3
 
 import json
 import random
 import sys
 from pathlib import Path
+from typing import Any
 
 from lib.demo import Demo
 from lib.harness import Scene, equal, expect, main, run
@@ -91,6 +92,28 @@ twice: {hosts: {first: }}
 twice: {hosts: {second: }}
 """
 
+# Values whose type depends on the format. Each is tried without quotes in YAML, and in both places of an INI file.
+SCALARS = r"""
+yes No ON off y True true None null ~ 0 -0 +7 007 0644 089 0o17 0x1F 0b101 1_000 1__0 _1 1:30 1:60 80:80 -1:05:00
+1.0 1.10 1. .5 -.5 1e3 1.0e3 1.5e+3 1_0.2_5 1:30.5 01.5 1.2.3 10.0.0.1 1,2 1+2 2024-01-01 a#b a=b /a/b 10M é
+[1,'a',[True]] (1) (1,) () [] [a,b] "5" '5' "'5'" "a\\b" "a\nb" 'a\d' 5#c
+""".split()
+
+STRUCTURES = """
+base: &base {z: 1, a: [1, {b: ~}]}
+merged: {m: 0, <<: *base, z: 2}
+ports: {443: https, "80": http, no: 1}
+literal: |
+  two
+   lines
+folded: >-
+  one
+  line
+tagged: !!str 5
+raw: !unsafe "{{ not_rendered }}"
+empty:
+"""
+
 INVALID = [
     "h1\n[a:children]\nb\n[b:children]\na\n",
     "h1\n[a:children]\na\n",
@@ -134,6 +157,23 @@ def imported(demo: Demo, *arguments: object) -> Groups:
     labels = {host["name"]: set(host["labels"]) for host in demo.api("GET", "hosts")}
     enrolled = {name: own for name, own in labels.items() if own or name in named}
     return enrolled | {name: set(groups) for name, groups in report["not_enrolled"].items()}
+
+
+def variables_in(listed: str) -> dict[str, Any]:
+    """Returns the variables of the demo's hosts in a listing. Texts that are no templates lose their mark."""
+    parsed = json.loads(listed, object_hook=lambda entries: entries.get("__ansible_unsafe", entries))
+    return {host: parsed["_meta"]["hostvars"].get(host, {}) for host in ["h1", "h2", "h3"]}
+
+
+def compare_variables(scene: Scene, demo: Demo, what: str, *sources: Path) -> None:
+    demo.run("host", "import", *sources, "--prune")
+    ours = variables_in(demo.run("host", "ls", "--ansible"))
+    theirs = variables_in(ansible(scene, *(f"--inventory={source}" for source in sources)))
+    for host in ours:
+        for name in sorted(ours[host] | theirs[host]):
+            # In Python, 1, 1.0 and True are equal, but their JSON is not.
+            pair = [json.dumps(side[host].get(name, "is missing"), sort_keys=True) for side in [ours, theirs]]
+            equal(pair[0], pair[1], f"{what}: {name} of {host}")
 
 
 def write(scene: Scene, name: str, text: str) -> Path:
@@ -196,6 +236,80 @@ def folders(scene: Scene) -> None:
     equal(imported(demo, *sources), expected, "the groups")
 
 
+def values(scene: Scene) -> None:
+    """Values get the types that Ansible gives them."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 3))
+    assignments = [f"v{number}={text}" for number, text in enumerate(SCALARS)]
+    lines = ["h1:2222", *(f"h1 {assignment}" for assignment in assignments), "h3", "[g]", "h2", "[g:vars]"]
+    file = write(scene, "site/hosts", "\n".join([*lines, *assignments, "mapping = {'z': 1, 'a': [None]} # comment"]))
+    write(scene, "site/host_vars/h3.yml", "".join(f"v{n}: {text}\n" for n, text in enumerate(SCALARS)))
+    write(scene, "site/group_vars/ungrouped.json", '{"json": [1e3, "\\ud83d\\ude00"]}')
+    compare_variables(scene, demo, "scalars", file)
+
+    # Ansible cannot sort keys of several types for its listing.
+    write(scene, "site/host_vars/h3.yml", STRUCTURES.replace('"80": http, no: 1', "80: http"))
+    compare_variables(scene, demo, "structures", file)
+
+
+def precedence(scene: Scene) -> None:
+    """Seeded inventories in two sources, which set the same few variables in every possible place."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 3))
+    groups, hosts = ["all", "ungrouped", "a", "B", "c", "d", "e"], ["h1", "h2", "h3"]
+    names = ["{}", "{}.yml", "{}.yaml", "{}.json", "{}.txt", "{}/x.yml", "{}/a/b", "{}/.x", "{}/y~", "{}/z.d/x"]
+
+    for seed in range(20):
+        draw = random.Random(seed)
+
+        def drawn_variables(place: str, draw: random.Random = draw) -> dict[str, str]:
+            return {f"v{number}": place for number in range(30) if draw.random() < 0.15}
+
+        def assignments(place: str) -> list[str]:
+            return [f"{name}={value}" for name, value in drawn_variables(place).items()]
+
+        lines, tree = list(hosts), {}
+        for index, group in enumerate(groups[2:], 3):
+            children = [child for child in groups[index:] if draw.random() < 0.3]
+            members = [" ".join([host, *assignments(f"{host}-in-{group}")]) for host in hosts if draw.random() < 0.3]
+            lines += [f"[{group}]", *members, f"[{group}:children]", *children]
+            members_in_yaml = {host: drawn_variables(f"yaml-{host}-{group}") for host in hosts if draw.random() < 0.1}
+            tree[group] = {"vars": drawn_variables(f"yaml-{group}"), "hosts": members_in_yaml}
+        for group in groups:
+            lines += [f"[{group}:vars]", f"ansible_group_priority={draw.choice([1, 1, 0, 5])}", *assignments(group)]
+
+        for source in ["one", "two"]:
+            for folder, owner in [*(("group_vars", group) for group in groups), *(("host_vars", h) for h in hosts)]:
+                # A name cannot be both a file and a folder.
+                for name in draw.sample(draw.choice([names[:5], names[1:]]), draw.randint(0, 3)):
+                    path = f"{source}/{folder}/{name.format(owner)}"
+                    write(scene, f"{seed}/{path}", json.dumps(drawn_variables(path)))
+
+        first = write(scene, f"{seed}/one/hosts", "\n".join(lines))
+        second = write(scene, f"{seed}/two/hosts.yml", json.dumps(dict(reversed(tree.items())))).parent
+        compare_variables(scene, demo, f"seed {seed}", first, second)
+
+
+def dynamic(scene: Scene) -> None:
+    """Ansible takes `host ls --ansible` as an inventory, and importing that changes nothing."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 3))
+    write(scene, "site/group_vars/web.yml", STRUCTURES + "url: 'http://{{ inventory_hostname }}'\n")
+    demo.run("host", "import", write(scene, "site/hosts", "[web]\nh[1:2]\n"))
+    demo.run("host", "label", "h2,h3", "rack=7")
+
+    script = write(scene, "hearsay.sh", f"#!/bin/sh\nHEARSAY_LOGIN={demo.login} exec {scene.program} host ls --ansible")
+    script.chmod(0o755)
+    wanted = {"h1": {"web"}, "h2": {"web", "rack_7"}, "h3": {"rack_7"}}
+    equal(judged(scene, script), {host: own | {"cluster_default"} for host, own in wanted.items()}, "the groups")
+
+    listed = demo.run("host", "ls", "--ansible")
+    equal(variables_in(ansible(scene, "-i", script)), variables_in(listed), "the variables")
+    summary = demo.run("host", "import", write(scene, "listed", listed), "--prune")
+    equal(summary, "hosts: 0 changed, 3 unchanged, 0 not enrolled\n", "importing the listing")
+
+    settings = {"ANSIBLE_HOME": str(scene.folder / "ansible"), "LC_ALL": "C.UTF-8"}
+    printed = run("ansible", "-i", script, "h1", "-m", "debug", "-a", "msg={{url}}+{{raw}}", env=settings)
+    expect("http://h1+{{ not_rendered }}" in printed, printed)
+
+
 def kolla(scene: Scene) -> None:
     """Kolla-Ansible's stock inventory needs --groups, and each chosen group has the hosts that it has in Ansible."""
     demo = scene.enter_context(Demo(scene.program, scene.folder, 3))
@@ -225,4 +339,4 @@ def refusals(scene: Scene) -> None:
         run(scene.program, "host", "import", file, code=2, env=demo.variables)
 
 
-main(formats, drawn, folders, kolla, refusals)
+main(formats, drawn, folders, values, precedence, dynamic, kolla, refusals)

@@ -34,7 +34,7 @@ const EXAMPLES: &str = "\
 Examples:
   hearsay host import hosts.ini --dry-run
   hearsay host import inventories/production --groups 'control,compute,ceph-*,!ceph-test'
-  ansible-inventory -i aws_ec2.yml --list --yaml | hearsay host import - --prefix aws. --prune";
+  ansible-inventory -i aws_ec2.yml --list | hearsay host import - --prefix aws. --prune";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
