@@ -298,7 +298,7 @@ def dynamic(scene: Scene) -> None:
     script = write(scene, "hearsay.sh", f"#!/bin/sh\nHEARSAY_LOGIN={demo.login} exec {scene.program} host ls --ansible")
     script.chmod(0o755)
     wanted = {"h1": {"web"}, "h2": {"web", "rack_7"}, "h3": {"rack_7"}}
-    equal(judged(scene, script), {host: own | {"cluster_default"} for host, own in wanted.items()}, "the groups")
+    equal(judged(scene, script), {host: own | {"cluster_demo"} for host, own in wanted.items()}, "the groups")
 
     listed = demo.run("host", "ls", "--ansible")
     equal(variables_in(ansible(scene, "-i", script)), variables_in(listed), "the variables")

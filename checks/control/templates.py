@@ -17,7 +17,7 @@ from lib.harness import Scene, equal, expect, main, run
 # The unit tests compare the renderer with the results that are recorded here.
 CASES = Path(__file__).resolve().parents[2] / "control/server/src/jinja/cases"
 
-INVENTORY = "[web]\nh1\nh2\n[role_cache]\nh3\n[cluster_default]\nh[1:3]\n"
+INVENTORY = "[web]\nh1\nh2\n[role_cache]\nh3\n[cluster_demo]\nh[1:3]\n"
 
 
 def prepare(scene: Scene, templates: Sequence[str]) -> Demo:

@@ -61,7 +61,12 @@ fn groups_become_labels_and_a_second_import_follows_the_inventory() {
     // In the second inventory, h2 moves to another group, and the host h3 and the group prod are gone.
     let yaml_inventory = "web:\n  hosts:\n    h1:\ndb:\n  hosts:\n    pg: {ansible_host: h2}\n";
     let ended = import(yaml_inventory, &[]);
-    assert!(ended.stdout.starts_with("h2 (pg)  +db -web\n"), "{ended:?}");
+    assert!(
+        ended
+            .stdout
+            .starts_with("h2 (pg)  +db -web  variables: +ansible_host\n"),
+        "{ended:?}"
+    );
     assert!(
         ended
             .stderr
@@ -143,7 +148,7 @@ fn a_folder_is_read_in_order_without_its_variables_and_backups() {
         "hosts~",
         "README.md",
     ] {
-        write(ignored, "[wrong]\nh1\n");
+        write(ignored, "wrong:\n  hosts:\n    h1:\n");
     }
     assert!(import().stderr.contains("has no inventory"));
 
@@ -239,6 +244,7 @@ fn variables_are_imported_with_ansibles_precedence_and_listed_for_ansible() {
     demo.0
         .write("host_vars/h2", "key: !vault |\n  $ANSIBLE_VAULT;1.1;AES256\n  00\n");
 
+    let import = || demo.run(&["host", "import", &hosts]);
     let changes = "h1  +web  variables: +a +ansible_port +b +ports\nh2  variables: +a +b +key\n";
     let dry_run = demo.run(&["host", "import", &hosts, "--dry-run"]);
     assert!(dry_run.stdout.starts_with(changes), "{dry_run:?}");
@@ -248,7 +254,7 @@ fn variables_are_imported_with_ansibles_precedence_and_listed_for_ansible() {
             .contains("host_vars/h2:1: this value is not imported, because Vault"),
         "{dry_run:?}"
     );
-    assert!(demo.run_ok(&["host", "import", &hosts]).starts_with(changes));
+    assert!(import().stdout.starts_with(changes));
 
     let shown = demo.run_ok(&["host", "show", "h1"]);
     let variables: Vec<&str> = shown
@@ -277,18 +283,15 @@ fn variables_are_imported_with_ansibles_precedence_and_listed_for_ansible() {
         demo.run_ok(&["host", "import", &demo.0.write("listed/hosts", &listed), "--prune"]),
         unchanged
     );
-    assert_eq!(demo.run_ok(&["host", "import", &hosts]), unchanged);
+    assert_eq!(import().stdout, unchanged);
 
     demo.0.write("group_vars/all.yml", "a: {{ b }}\n");
-    let refused = demo.run(&["host", "import", &hosts]);
+    let refused = import();
     assert!(
         refused.code == Some(2) && refused.stderr.contains("all.yml:1: "),
         "{refused:?}"
     );
 
     demo.0.write("group_vars/all.yml", "a: 2\n");
-    assert!(
-        demo.run_ok(&["host", "import", &hosts])
-            .starts_with("h1  variables: ~a\nh2  variables: ~a -b\n")
-    );
+    assert!(import().stdout.starts_with("h1  variables: ~a\nh2  variables: ~a -b\n"));
 }

@@ -24,7 +24,7 @@ fn host(name: &str, (key, value): (&str, &str), variables: &str) -> TemplateHost
     let facts = json!({ "platform": { "kernel": "{{ secrets }}", "default_ipv4": { "address": "10.0.0.1" } } });
     let host = Host {
         name: name.to_owned(),
-        cluster: "default".to_owned(),
+        cluster: "demo".to_owned(),
         machine: String::new(),
         key_hash: String::new(),
         labels: [(key.to_owned(), value.to_owned())].into(),

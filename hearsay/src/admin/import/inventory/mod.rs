@@ -37,8 +37,7 @@ const WORK_MAX: usize = 2_000_000;
 const NAME_BYTES_MAX: usize = 255;
 
 /// The advice in errors about inventories that only Ansible itself can read.
-pub(super) const CONVERSION_ADVICE: &str =
-    "pipe `ansible-inventory -i FILE --list` into `hearsay host import -`";
+pub(super) const CONVERSION_ADVICE: &str = "pipe `ansible-inventory -i FILE --list` into `hearsay host import -`";
 
 /// An error or warning: its line number, counted from 1, and its message.
 pub(super) type Diagnostic = (usize, String);
