@@ -93,6 +93,8 @@ def facts(scene: Scene) -> None:
 
     names = [name for name in reported if name != "default_ipv4"]
     names += [f"default_ipv4.{name}" for name in reported["default_ipv4"]]
+    # Ansible lists the addresses in the arbitrary order of a folder.
+    names[names.index("all_ipv4_addresses")] += " | sort"
     lines = [f"{name}: {{{{ [ansible_facts.{name}, ansible_{name}] }}}}\n" for name in names]
     (scene.folder / "site/templates/0.j2").write_text("".join(lines))
 

@@ -1,4 +1,4 @@
-//! Finds the type of a value without quotes in YAML. Ansible follows YAML 1.1, in which `no` is false and `0644` is 420.
+//! Finds the type of a value without quotes in YAML. Ansible follows YAML 1.1, where `no` is false and `0644` is 420.
 
 use hearsay_control::model::inventory::Variable;
 
