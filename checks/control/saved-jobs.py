@@ -370,6 +370,7 @@ def admin_sets_a_webhook(team: Team, scene: Scene) -> None:
     page.click("Test")
     page.see("The test message was delivered.")
     page.see("host.returned", ".webhook")
+    page.see("component.drifted", ".webhook")
     page.confirm("New secret")
     page.see("signs until")
     page.click(None, "summary")

@@ -32,7 +32,7 @@ export const Changes = {
   },
   template: `
     <section v-if="equal.length" class="changes">
-      <h2>Changes</h2>
+      <h2 class="line">Changes <span class="aside quiet">what differed before the apply</span></h2>
       <ul class="entries">
         <change-group v-for="same in equal.slice(0, room)" :key="same[0].host" :hosts="same"></change-group>
       </ul>

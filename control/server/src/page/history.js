@@ -11,7 +11,7 @@ const ROOM = 200
 const PAGE = 1000
 const PAGES_MAX = 5
 
-const BAD = /dead|FAILED|disconnected|late|unknown|\.skipped|\.unhealthy|\.inconsistent|INCONSISTENT|INCOMPLETE|\.rolling_back|ROLLED_BACK/
+const BAD = /dead|FAILED|disconnected|late|unknown|\.skipped|\.unhealthy|\.drifted|\.inconsistent|INCONSISTENT|INCOMPLETE|\.rolling_back|ROLLED_BACK/
 const GOOD = /alive|\.connected|\.healthy|SUCCESSFUL/
 
 const isTask = ({ what }) => what.startsWith('task.') || what === 'job.started'

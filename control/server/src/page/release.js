@@ -190,7 +190,7 @@ export const Settings = {
   setup: () => ({
     pairs: update => Object.entries({
       Kind: !update.patch && (KINDS[update.kind]?.label ?? update.kind),
-      Commit: update.kind === 'configuration' && update.version,
+      'Commit or digest': update.kind === 'configuration' && update.version,
       Packages: update.patch &&
         (update.patch.packages.join(', ') || 'all') + (update.patch.security ? ', for security' : ''),
       Except: update.patch?.exclude.join(', '),

@@ -175,7 +175,22 @@ pub(super) fn changes_of_host(update: &Update, row: &UpdateHost) -> Vec<String> 
 
     planned
         .map(|planned| package(&planned.upgrade))
-        .chain(row.notes.changes.iter().cloned())
+        .chain(row.notes.changes.iter().map(|line| in_past_tense(line)))
         .chain(restarted)
         .collect()
+}
+
+/// Rewords a difference such as `file /etc/motd: is missing`, which would otherwise read as the result of the apply.
+fn in_past_tense(difference: &str) -> String {
+    let Some((thing, change)) = difference.rsplit_once(": ") else {
+        return difference.to_owned();
+    };
+    let words = change.split(' ').map(|word| match word {
+        "is" => "was",
+        "has" => "had",
+        "differs" => "differed",
+        "differs," => "differed,",
+        other => other,
+    });
+    format!("{thing}: {}", Vec::from_iter(words).join(" "))
 }

@@ -299,7 +299,7 @@ fn an_apply_is_found_by_the_files_that_it_has_changed() {
         .lines()
         .filter_map(|line| Some(line.split_once("  SUCCESSFUL")?.1));
     assert!(
-        results.eq([", changed  file h2/app.conf: is missing", ", unchanged"]),
+        results.eq([", changed  file h2/app.conf: was missing", ", unchanged"]),
         "{history}"
     );
     assert_eq!(fleet.run("history --host h2 --search h1/app.conf").stdout, "");
