@@ -80,7 +80,7 @@ def cases(scene: Scene) -> None:
             expect(f"templates/{number}.j2" in refusal and case["error"] in refusal, refusal)
 
     demo.run("apply", declare(scene, [n for n, case in enumerate(recorded) if "error" not in case]), "--soak", "0s")
-    for case, theirs, ours in zip(recorded, judged, results(scene.folder / "by-hearsay", len(recorded))):
+    for case, theirs, ours in zip(recorded, judged, results(scene.folder / "by-hearsay", len(recorded)), strict=True):
         equal(theirs, case.get("text"), f"Ansible's result of {case['template']}")
         equal(ours, None if "error" in case else theirs, case["template"])
 
