@@ -187,7 +187,8 @@ fn in_past_tense(difference: &str) -> String {
     };
     let words = change.split(' ').map(|word| match word {
         "is" => "was",
-        "has" => "had",
+        "does" => "did",
+        "exists," => "existed,",
         "differs" => "differed",
         "differs," => "differed,",
         other => other,
