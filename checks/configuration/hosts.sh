@@ -56,4 +56,4 @@ exits() {
 printed() { jq -r "$1" update.out; }
 
 # Prints the hosts that the last update has changed.
-updated_hosts() { shown '[.hosts[] | select(.state == "updated").host] | sort | join(" ")'; }
+updated_hosts() { shown '[.hosts[] | select(.state == "updated" and (.unchanged | not)).host] | sort | join(" ")'; }

@@ -31,7 +31,7 @@ set_up_example() {
     cp -r "$example"/* shop
     import_inventory
     set_password "$password"
-    each run 'rm -rf /etc/shop'
+    each run 'rm -rf /etc/shop /var/www/shop/robots.txt'
     begin_apply shop "${soak[@]}"
     ends 0 SUCCESSFUL
     shows h2 'nginx sends max-age=60'
@@ -211,7 +211,11 @@ check_mistakes() {
     refuses "{{ secrets['stats-password'] }}" "$more" more.j2
     refuses '' "${more/ \}/, secrets = [\"no-such-secret\"] \}}" no-such-secret
     refuses '' 'file."/etc/motd" = { content = "other" }' /etc/motd all.toml more.toml
-    refuses '' 'package.no-such-package = {}' no-such-package
+
+    # Only an apply asks the repositories.
+    printf '%s\n' 'on = "h3"' 'package.no-such-package = {}' >shop/more.toml
+    exits 1 apply shop
+    says no-such-package
     all_have example
     is '' unit_jobs
 }
@@ -368,26 +372,33 @@ check_removed_service() {
 check_leaving() {
     set_up_example
     rm shop/cache.toml
-    sed -i /robots.txt/d shop/web.toml
     commit
     exits 0 plan shop
     applies '' shop
     all_have example
     is '' unit_jobs
+    run h2 'systemctl stop memcached'
+    is_settled
 
-    # They are no longer managed.
-    run h2 'echo edited >/var/www/shop/robots.txt && systemctl stop memcached'
+    # Only an apply that changes something can be rolled back.
+    sed -i /robots.txt/d shop/web.toml
+    replace shop/all.toml manages controls
+    commit
+    applies 'h1 h2 h3' shop
+    is "$(<shop/files/robots.txt)" on h2 'cat /var/www/shop/robots.txt'
+    run h2 'echo edited >/var/www/shop/robots.txt'
     is_settled
 
     undo "$id"
-    exits 4 drift --json
-    is $'h2 file /var/www/shop/robots.txt\nh2 unit memcached' drifted
+    exits 4 drift
+    is 'h2 file /var/www/shop/robots.txt' drifted
 }
 
 check_absent() {
     local site=/etc/nginx/sites-enabled/default
     set_up_example
-    run h2 "ln -s /etc/nginx/sites-available/default $site && chown www-data /var/www/shop/robots.txt"
+    run h2 "ln -s /etc/nginx/sites-available/default $site && systemctl restart nginx"
+    run h2 'chown www-data /var/www/shop/robots.txt'
     note present
     replace shop/web.toml 'source = "files/robots.txt"' 'absent = true'
     printf '%s\n' 'on = "h3"' 'package.memcached = { absent = true }' >shop/cache.toml
