@@ -201,7 +201,7 @@ judge() {
     local status=0
     wait "$updating" || status=$?
     cat update.out >>update.log
-    id=$(hearsay update ls --json | jq --slurp 'map(.id) | max')
+    id=$(hearsay update ls --limit 0 --json | jq --slurp 'map(.id) | max')
     eventually has_ended
     [[ $(shown .state) =~ ^($1)$ ]] || fail "expected $1: $(hearsay update show "$id"; cat update.log)"
 
