@@ -41,7 +41,7 @@ packages() { on h1 "dpkg-query --show --showformat '\${Package}\n'" | sed -n "1,
 write_folder() {
     write_templates "$@"
     {
-        echo 'on = "all"'
+        printf '%s\n' 'on = "all"' 'vars.domain = "shop.example.org"'
         packages "$2" | sed 's/.*/package."&" = {}/'
         seq $(($2 * 8 / 10)) | sed "s|.*|file.\"/etc/$1/&.conf\" = { template = \"&.j2\", reload = \"$1@1\" }|"
         seq $(($2 / 10)) | sed "s/.*/unit.\"$1@&\" = { running = true, enabled = true }/"
@@ -102,7 +102,6 @@ for owner in small large ansible; do write_unit "$owner"; done
 start_stock
 connect_ansible "$name"
 printf '%s\n' "${hosts[@]}" '[all:vars]' domain=shop.example.org >inventory
-quietly hearsay host import inventory
 
 write_folder small "$things"
 write_templates ansible "$things"
