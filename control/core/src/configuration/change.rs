@@ -85,10 +85,10 @@ impl Journal {
     /// must survive the change, even if the manifest does not manage them.
     #[must_use]
     pub fn running_readers(&self, manifest: &Manifest) -> BTreeSet<String> {
-        let is_stopped = |name: &String| manifest.units.get(name).is_some_and(|unit| unit.running == Some(false));
+        let stopped = manifest.units_with_running(false);
         let readers = readers(manifest, &self.files).into_keys();
         readers
-            .filter(|name| self.ran.contains(name) && !is_stopped(name))
+            .filter(|name| self.ran.contains(name) && !stopped.contains(name))
             .collect()
     }
 }
@@ -212,12 +212,12 @@ pub async fn undo(machine: &mut impl Machine, manifest: &Manifest) -> Result<()>
 
     restore_files(machine, &journal.files).await?;
     machine.restore_packages().await?;
-    control(machine, UnitVerb::Enable, &journal.disabled).await?;
 
     let found = machine.find_units(&names).await?;
     let running = units_where(&found, |_, state| state.is_running);
     let down = &journal.ran - &running;
-    refresh(machine, &readers(manifest, &journal.files), &running, down).await
+    refresh(machine, &readers(manifest, &journal.files), &running, down).await?;
+    control(machine, UnitVerb::Enable, &journal.disabled).await
 }
 
 async fn restore_files(machine: &mut impl Machine, paths: &[String]) -> Result<()> {

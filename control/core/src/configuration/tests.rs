@@ -176,7 +176,7 @@ fn undoing_brings_back_every_unit_also_from_the_stored_journal() {
     machine.units.get_mut("web").unwrap().is_running = false;
     assert_eq!(
         machine.undo(&manifest),
-        "Stop new, Disable new, restore /b, restore /a, packages, Enable old, Restart db, Restart old, Restart web"
+        "Stop new, Disable new, restore /b, restore /a, packages, Restart db, Restart old, Restart web, Enable old"
     );
     machine.undo(&manifest);
     assert_eq!(machine.units, before);

@@ -49,9 +49,9 @@ pub(super) fn choose_canaries(hosts: &[&UpdateHost], count: usize) -> BTreeSet<S
 
     for row in changing.iter().filter(|row| row.notes.leads.is_empty()) {
         let is_untried = |change| tries.get(change).copied().unwrap_or(0) < count;
-        if row.notes.changes.iter().any(is_untried) || canaries.len() < count {
+        if row.notes.change_keys.iter().any(is_untried) || canaries.len() < count {
             canaries.insert(row.host.clone());
-            for change in &row.notes.changes {
+            for change in &row.notes.change_keys {
                 *tries.entry(change).or_default() += 1;
             }
         }

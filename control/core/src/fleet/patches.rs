@@ -29,6 +29,7 @@ impl Fleet {
             }
             if notes.changes.is_empty() {
                 notes.changes = std::mem::take(&mut row.notes.changes);
+                notes.change_keys = std::mem::take(&mut row.notes.change_keys);
             }
             row.notes = notes.cleaned();
         });

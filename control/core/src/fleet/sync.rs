@@ -42,6 +42,13 @@ pub struct Plan {
     /// The hosts that have the release, but fail its health check, with the reason. A sync does not repair them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unhealthy: BTreeMap<String, String>,
+    /// For a configuration: the hosts that are behind, and that only a new apply changes, because an update was rolled
+    /// back there. Each has the number of that update.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub held: BTreeMap<String, JobId>,
+    /// For a configuration: true if other hosts are behind another apply, so that a further sync has work too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_more: bool,
 }
 
 /// Returns the plan for some hosts, and the request for the update that carries it out. There is no request if no host
@@ -122,6 +129,8 @@ pub fn plan(
         ahead: BTreeMap::new(),
         rolled_back,
         unhealthy: BTreeMap::new(),
+        held: BTreeMap::new(),
+        has_more: false,
     };
 
     for host in hosts {

@@ -199,8 +199,8 @@ impl Rollout {
     fn has_canaries_for(&self, host: &str) -> bool {
         let row = &self.hosts[host].row;
         let canaries = self.hosts.values().filter(|other| other.row.canary);
-        let tried = BTreeSet::from_iter(canaries.flat_map(|canary| &canary.row.notes.changes));
-        !row.canary && !tried.is_empty() && row.notes.changes.iter().all(|change| tried.contains(change))
+        let tried = BTreeSet::from_iter(canaries.flat_map(|canary| &canary.row.notes.change_keys));
+        !row.canary && !tried.is_empty() && row.notes.change_keys.iter().all(|change| tried.contains(change))
     }
 
     /// Returns whether this update may stop a member on a host. It does not if the host has the release already, unless

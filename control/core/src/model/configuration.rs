@@ -106,6 +106,22 @@ impl Manifest {
         self.packages.len() + self.files.len() + self.units.len()
     }
 
+    /// Returns the kind and the name of each thing, such as `file /etc/motd`.
+    #[must_use]
+    pub fn things(&self) -> BTreeSet<String> {
+        let packages = self.packages.keys().map(|name| format!("package {name}"));
+        let files = self.files.keys().map(|path| format!("file {path}"));
+        let units = self.units.keys().map(|name| format!("unit {name}"));
+        packages.chain(files).chain(units).collect()
+    }
+
+    /// Returns the units that should run, or those that should be stopped.
+    #[must_use]
+    pub fn units_with_running(&self, running: bool) -> BTreeSet<String> {
+        let units = self.units.iter().filter(|(_, unit)| unit.running == Some(running));
+        units.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns whether it manages and checks nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -169,6 +185,8 @@ pub struct Delivery {
     pub fingerprint: String,
     /// The contents of the manifest's files.
     pub contents: BTreeMap<Digest, Content>,
+    /// The template or source in the folder that a file comes from, by the file's path.
+    pub origins: BTreeMap<String, String>,
     /// The values of the secrets in these contents, which the host masks in its logs.
     pub secrets: BTreeSet<String>,
 }

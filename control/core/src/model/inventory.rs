@@ -13,6 +13,9 @@ pub const GROUP_LABEL_VALUE: &str = "true";
 /// The only key of a mapping that stands for a text which is no template. Ansible's JSON has the same form.
 pub const UNSAFE_KEY: &str = "__ansible_unsafe";
 
+/// The variable of a host for which Vault has encrypted a whole file. That may set any variable.
+pub const UNREAD_VAULT: &str = "hearsay_unread_vault";
+
 /// The only key of a JSON object that lists the entries of a mapping as pairs, because some key is not a text.
 const ENTRIES_KEY: &str = "__hearsay_entries";
 

@@ -18,7 +18,7 @@ pub(crate) const LINES_MAX: usize = 40;
 const FILES_MAX: usize = 500;
 
 /// The maximum number of differences that a report of a configuration names. The log of the preparation has all.
-const CHANGES_MAX: usize = 100;
+pub const CHANGES_MAX: usize = 100;
 
 /// The maximum length of a line, in bytes.
 const LINE_BYTES_MAX: usize = 400;
@@ -47,6 +47,10 @@ pub struct Notes {
     /// For a configuration: the differences that the host has found, such as `file /etc/motd: content differs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
+    /// A key for each of these, which also tells the declaration that causes it. The server chooses canaries by them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    pub change_keys: Vec<String>,
     /// The units that were restarted on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
@@ -203,6 +207,7 @@ impl Notes {
         Self {
             warnings: truncate_lines(&self.warnings),
             changes: truncate_list(&self.changes, CHANGES_MAX),
+            change_keys: truncate_list(&self.change_keys, CHANGES_MAX),
             restarted: truncate_lines(&self.restarted),
             left_out: self
                 .left_out

@@ -94,6 +94,28 @@ impl Select {
     /// No host is left, or a term matches no host. That applies to exclusions too, because a mistyped exclusion would
     /// widen the choice.
     pub fn choose<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Result<Vec<String>> {
+        let chosen = self.evaluate(hosts, Term::matching_hosts)?;
+        if chosen.is_empty() {
+            let shown = text::clean(&self.to_string(), 200);
+            bail!("`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels");
+        }
+        Ok(chosen)
+    }
+
+    /// Like [`choose`](Self::choose), but for a choice that has passed that before. Its hosts may be gone since.
+    pub fn choose_remaining<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Vec<String> {
+        let remaining = |term: &Term, hosts: &[&'a Host], _: &BTreeSet<&'a str>| {
+            Ok(term.parts.iter().flat_map(|part| part.remaining_hosts(hosts)).collect())
+        };
+        self.evaluate(hosts, remaining).unwrap_or_default()
+    }
+
+    /// Combines the hosts that `matching` finds for each term.
+    fn evaluate<'a>(
+        &self,
+        hosts: impl Iterator<Item = &'a Host> + Clone,
+        matching: impl Fn(&Term, &[&'a Host], &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>>,
+    ) -> Result<Vec<String>> {
         let is_in_scope = |host: &&Host| {
             self.clusters
                 .as_ref()
@@ -110,21 +132,17 @@ impl Select {
             BTreeSet::new()
         };
         for term in terms_with(SetOperator::Union) {
-            chosen.extend(term.matching_hosts(&hosts, &all_names)?);
+            chosen.extend(matching(term, &hosts, &all_names)?);
         }
         for term in terms_with(SetOperator::Restrict) {
-            chosen = &chosen & &term.matching_hosts(&hosts, &all_names)?;
+            chosen = &chosen & &matching(term, &hosts, &all_names)?;
         }
         for term in terms_with(SetOperator::Exclude) {
-            for name in term.matching_hosts(&hosts, &all_names)? {
+            for name in matching(term, &hosts, &all_names)? {
                 chosen.remove(name);
             }
         }
 
-        if chosen.is_empty() {
-            let shown = text::clean(&self.to_string(), 200);
-            bail!("`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels");
-        }
         Ok(hosts
             .iter()
             .filter(|host| chosen.contains(host.name.as_str()))
@@ -134,6 +152,23 @@ impl Select {
 }
 
 impl Alternative {
+    /// Returns the hosts that match, even if a name in a range has none.
+    fn remaining_hosts<'a>(&self, hosts: &[&'a Host]) -> BTreeSet<&'a str> {
+        let all_names = hosts.iter().map(|host| host.name.as_str()).collect();
+        let parts = match self {
+            Self::Name(pattern) => ranges::expand(pattern)
+                .unwrap_or_default()
+                .into_iter()
+                .map(Self::Name)
+                .collect(),
+            other => vec![other.clone()],
+        };
+        parts
+            .iter()
+            .flat_map(|part| part.matching_hosts(hosts, &all_names).unwrap_or_default())
+            .collect()
+    }
+
     fn parse(text: &str) -> Result<Self> {
         match (text, text.split_once('=')) {
             ("", _) => {
@@ -187,7 +222,11 @@ impl Alternative {
                         }
                         found.extend(fitting);
                     } else {
-                        found.insert(all_names.get(name.as_str()).ok_or_else(|| unknown_host_error(&name))?);
+                        found.insert(
+                            all_names
+                                .get(name.as_str())
+                                .ok_or_else(|| unknown_host_error(&name, hosts))?,
+                        );
                     }
                 }
             }
@@ -201,8 +240,11 @@ impl Alternative {
     }
 }
 
-/// Returns the error for an unknown host name, with a hint if the name looks like a list with the wrong separator.
-fn unknown_host_error(name: &str) -> anyhow::Error {
+/// Returns the error for an unknown host name, with a hint if the name is a group, or a list with the wrong separator.
+fn unknown_host_error(name: &str, hosts: &[&Host]) -> anyhow::Error {
+    if let Some(value) = hosts.iter().find_map(|host| host.labels.get(name)) {
+        return anyhow!("there is no host {name}: for the hosts with that label, write {name}={value}");
+    }
     if name.contains([':', ';', ' ']) {
         return anyhow!("there is no host {name}: separate hosts by commas");
     }

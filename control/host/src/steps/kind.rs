@@ -55,6 +55,11 @@ pub(super) trait UpdateKind {
         Ok(Footprint::default())
     }
 
+    /// Returns what the update does to units apart from the release's `services`.
+    fn effect_on_units(&self, _context: &mut StepContext, _record: &Record) -> Result<UnitEffect> {
+        Ok(UnitEffect::default())
+    }
+
     /// Installs the new version from the files that `prepare` has stored.
     fn install(&self, context: &mut StepContext, record: &Record) -> Result<()>;
 
@@ -138,8 +143,6 @@ pub(super) struct Footprint {
     pub(super) files: BTreeSet<String>,
     /// Folders whose whole content belongs to the footprint.
     pub(super) folders: Vec<PathBuf>,
-    /// The units that the update stops on purpose, although they may use these files.
-    pub(super) stopped_units: Vec<String>,
 }
 
 impl Footprint {
@@ -147,6 +150,17 @@ impl Footprint {
         self.files.contains(without_usr_prefix(path))
             || self.folders.iter().any(|folder| Path::new(path).starts_with(folder))
     }
+}
+
+/// The units that an update controls itself, without stopping them for its installation.
+#[derive(Debug, Default)]
+pub(super) struct UnitEffect {
+    /// The units that it starts or reloads. Their parts and daemons must survive that.
+    pub(super) watched: Vec<String>,
+    /// The units that it stops on purpose.
+    pub(super) stopped: Vec<String>,
+    /// The files of the packages that it removes. Their units stop on purpose too.
+    pub(super) removed: Footprint,
 }
 
 /// The context in which a step works: the component's folder, a shell for commands, and the notes for the user.

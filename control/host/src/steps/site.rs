@@ -177,8 +177,10 @@ impl ComponentSite {
     /// Finds the running units and containers that the change may stop as a side effect.
     fn find_neighbours(&mut self, record: &Record) -> Result<Neighbours> {
         // The footprint lists the installed files that the update or its restore replaces.
-        let footprint = kind::for_release(&record.release)?.footprint(&mut self.context, record)?;
-        Neighbours::find(&mut self.context, record, &footprint)
+        let kind = kind::for_release(&record.release)?;
+        let footprint = kind.footprint(&mut self.context, record)?;
+        let effect = kind.effect_on_units(&mut self.context, record)?;
+        Neighbours::find(&mut self.context, record, &footprint, effect)
     }
 
     /// Brings back the units that ran before the update, and stops the others.
@@ -199,6 +201,7 @@ impl ComponentSite {
         }
 
         neighbours.start_stopped(&mut self.context);
+        neighbours.start_displaced(&mut self.context)?;
         if stopped.is_empty() && record.findings.previous.is_some() {
             // Newcomers are the units that began to run after the update, and that this restore has stopped.
             neighbours.start_newcomers(&mut self.context);

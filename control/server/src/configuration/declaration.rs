@@ -111,11 +111,11 @@ struct PackageFields {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "File"))]
 #[serde(deny_unknown_fields, expecting = "a table, such as { template = \"motd.j2\" }")]
 struct FileFields {
-    /// The path of a Jinja template in the folder. A variable that it uses, and that nobody sets, is an error.
+    /// The path of a Jinja template, in the folder or in its `templates`. A variable that it uses, and that nobody sets, is an error.
     template: Option<String>,
-    /// The path of a file in the folder, which is copied as it is.
+    /// The path of a file, in the folder or in its `files`. It is copied as it is.
     source: Option<String>,
-    /// The text itself.
+    /// The text itself, which is no template.
     content: Option<String>,
     /// True removes the file.
     #[serde(default)]
@@ -279,20 +279,28 @@ fn read_file(path: &str, fields: FileFields, has_file: &impl Fn(&str) -> bool) -
         "write the whole path of a file in quotes, without `.` and `..`, such as file.\"/etc/motd\""
     );
 
-    let in_folder = |given: String| {
+    ensure!(
+        !has_jinja(path),
+        "a path is no template: declare it in a file for each host"
+    );
+
+    // Like Ansible, also look in the usual folder of a role.
+    let in_folder = |usual: &str, given: String| {
         let path = given.trim_start_matches("./");
-        ensure!(
-            has_file(path),
-            "the folder has no file {given:?}: write its path from the top of the folder"
-        );
-        Ok(path.to_owned())
+        let found = [path.to_owned(), format!("{usual}/{path}")]
+            .into_iter()
+            .find(|path| has_file(path));
+        found.ok_or_else(|| anyhow!("the folder has no file {given:?}: write its path from the top of the folder"))
     };
     let origin = match (template, source, content, absent) {
-        (Some(template), None, None, false) => Origin::Template(in_folder(template)?),
+        (Some(template), None, None, false) => Origin::Template(in_folder("templates", template)?),
         (None, Some(source), None, false) if source.ends_with(".j2") => {
             bail!("`source` would copy {source} without rendering it: write `template`, or rename the file")
         }
-        (None, Some(source), None, false) => Origin::Source(in_folder(source)?),
+        (None, Some(source), None, false) => Origin::Source(in_folder("files", source)?),
+        (None, None, Some(content), false) if has_jinja(&content) => {
+            bail!("`content` is not rendered: use `template`, or `source` to keep the braces")
+        }
         (None, None, Some(content), false) => Origin::Text(content),
         (None, None, None, true) => Origin::Absent,
         _ => bail!("give exactly one of `template`, `source`, `content` and `absent = true`"),
@@ -341,6 +349,12 @@ fn read_file(path: &str, fields: FileFields, has_file: &impl Fn(&str) -> bool) -
         readers,
     };
     Ok((path.to_owned(), DeclaredFile { origin, secrets, wanted }))
+}
+
+/// Returns whether a text has a tag or a variable of Jinja. The `{{.Name}}` of Go's templates is neither.
+fn has_jinja(text: &str) -> bool {
+    let begins_with_name = |rest: &str| rest.trim_start().starts_with(|first: char| first.is_ascii_alphabetic());
+    text.contains("{% ") || text.split("{{").skip(1).any(begins_with_name)
 }
 
 fn read_commands(value: &Value) -> Result<Vec<String>> {

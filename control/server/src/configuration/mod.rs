@@ -29,6 +29,9 @@ pub(crate) struct Folder {
     clusters: Option<BTreeSet<String>>,
     /// The hosts to which its author has limited it, if any.
     on: Option<Select>,
+    /// True if it has been applied. A term that matches no host is then no typing error, since hosts come and go.
+    #[serde(skip)]
+    is_applied: bool,
 }
 
 impl Folder {
@@ -44,7 +47,13 @@ impl Folder {
              install large files with `hearsay update --archive`",
             files.len()
         );
-        Ok(Self { format: FORMAT_VERSION, files, clusters, on })
+        Ok(Self {
+            format: FORMAT_VERSION,
+            files,
+            clusters,
+            on,
+            is_applied: false,
+        })
     }
 
     pub(crate) fn from_json(json: &str) -> Result<Self> {
@@ -56,7 +65,7 @@ impl Folder {
         if serde_json::from_str::<Versioned>(json)?.format > FORMAT_VERSION {
             bail!("a newer version of Hearsay has stored it");
         }
-        Ok(serde_json::from_str(json)?)
+        Ok(Self { is_applied: true, ..serde_json::from_str(json)? })
     }
 
     fn sees(&self, host: &Host) -> bool {
@@ -67,10 +76,22 @@ impl Folder {
 
     /// Returns the hosts that the folder may change, whether or not it declares anything for them.
     pub(crate) fn scope(&self, hosts: &[Host]) -> Result<BTreeSet<String>> {
-        let seen = hosts.iter().filter(|host| self.sees(host));
         match &self.on {
-            Some(on) => Ok(on.choose(seen)?.into_iter().collect()),
-            None => Ok(seen.map(|host| host.name.clone()).collect()),
+            Some(on) => Ok(self.choose(on, hosts)?.into_iter().collect()),
+            None => Ok(hosts
+                .iter()
+                .filter(|host| self.sees(host))
+                .map(|host| host.name.clone())
+                .collect()),
+        }
+    }
+
+    fn choose(&self, on: &Select, hosts: &[Host]) -> Result<Vec<String>> {
+        let seen = hosts.iter().filter(|host| self.sees(host));
+        if self.is_applied {
+            Ok(on.choose_remaining(seen))
+        } else {
+            on.choose(seen)
         }
     }
 }

@@ -59,7 +59,10 @@ impl<'a> Resolver<'a> {
 
         let mut chosen = BTreeMap::<String, Vec<usize>>::new();
         for (position, Declaration { name, on, .. }) in declarations.iter().enumerate() {
-            for host in on.choose(seen.clone()).with_context(|| format!("{name}: `on`"))? {
+            for host in folder
+                .choose(on, &inventory.hosts)
+                .with_context(|| format!("{name}: `on`"))?
+            {
                 chosen.entry(host).or_default().push(position);
             }
         }
@@ -135,6 +138,9 @@ impl<'a> Resolver<'a> {
                     }
                 };
 
+                if let Origin::Source(origin) | Origin::Template(origin) = &file.origin {
+                    delivery.origins.insert(path.clone(), origin.clone());
+                }
                 delivery.secrets.extend(secrets.into_values());
                 claim(
                     &mut files,

@@ -82,6 +82,11 @@ fn each_mistake_is_named_with_its_line() {
             "file.'/a' = { template = 't.j2', secrets = 'my password' }",
             "needs names, not values: `hearsay",
         ),
+        ("file.'/{{ inventory_hostname }}'.content = ''", "a path is no template"),
+        (
+            "file.'/a'.content = '{{.Name}} {{ port }}'",
+            "`content` is not rendered",
+        ),
         ("health = ''", "would always pass"),
     ];
     for (line, expected) in cases {
@@ -222,9 +227,9 @@ fn a_template_sees_only_the_secrets_and_hosts_that_it_may() {
 
     let undeclared = folder(&[
         ("a.toml", "on = 'all'\nfile.'/a'.template = 't.j2'"),
-        ("t.j2", "{{ secrets.pw }}"),
+        ("templates/t.j2", "{{ secrets.pw | default('changeme') }}"),
     ]);
-    assert!(deliver(&undeclared, "web").is_err());
+    assert!(deliver(&undeclared, "web").unwrap_err().contains("add it to `secrets`"));
 }
 
 #[test]
@@ -258,4 +263,18 @@ fn the_stored_schema_for_the_reference_of_declarations_is_the_generated_one() {
         &["template", "source", "content", "absent"],
     );
     schema::assert_is_stored("declaration", "Declaration", root);
+}
+
+#[test]
+fn an_applied_folder_outlives_the_hosts_that_it_names() {
+    let mut new = folder(&[("a.toml", "on = 'web,h[1-2],role=gone,!env=test'\npackage.p = {}")]);
+    new.on = Some("all,!h9".to_owned().try_into().unwrap());
+    assert!(deliver(&new, "web").is_err() && new.scope(&inventory().hosts).is_err());
+
+    let applied = Folder::from_json(&serde_json::to_string(&new).unwrap()).unwrap();
+    assert_eq!(applied.scope(&inventory().hosts).unwrap().len(), 3);
+    assert_eq!(
+        ["db", "web"].map(|host| deliver(&applied, host).unwrap().manifest.thing_count()),
+        [0, 1]
+    );
 }

@@ -23,8 +23,9 @@ mod value;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use hearsay_control::model::host::Host;
+use hearsay_control::model::inventory::UNREAD_VAULT;
 pub(crate) use hearsay_control::model::inventory::{Variable, Variables};
 
 pub(crate) use fault::template_error;
@@ -76,6 +77,12 @@ impl Renderer {
             .hosts
             .index_of(host)
             .with_context(|| format!("there is no host {host}"))?;
+        ensure!(
+            self.hosts.variable(host, UNREAD_VAULT).is_none(),
+            "Vault has encrypted a file of its variables, so a template might get wrong values: import the inventory \
+             without that file, or pipe `ansible-inventory --list --yaml --ask-vault-pass` into `hearsay host import -`"
+        );
+
         let missing = || format!("the folder has no text file {template}");
         let (header, _) = split_header(self.files.get(template).with_context(missing)?);
 

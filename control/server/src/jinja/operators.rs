@@ -182,6 +182,7 @@ pub(super) fn item(container: &Value, key: &Value) -> Value {
 fn missing_key(map: &Map, key: &Value) -> Fault {
     match (map.kind, key) {
         (MapKind::Host, Value::Text(name)) => missing_variable(name),
+        (MapKind::Secrets, _) => Fault::invalid("the file does not declare this secret: add it to `secrets`"),
         (MapKind::Facts, _) => Fault::invalid(super::facts::MISSING),
         _ => Fault::new(FaultKind::Undefined, "undefined value"),
     }

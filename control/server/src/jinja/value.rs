@@ -59,6 +59,8 @@ pub(super) enum MapKind {
     /// One host in `hostvars`.
     Host,
     Facts,
+    /// The secrets that a file declares. A missing one must not pass as undefined, and give way to a default.
+    Secrets,
 }
 
 /// What a value contains. Lists and mappings remember it, so that checking the limits takes no walk through them.
@@ -132,7 +134,7 @@ impl Value {
         let extent = match kind {
             MapKind::Plain => Extent::default().with(entries.keys().chain(entries.values())),
             // The entries are reached only one at a time, and are rendered then.
-            MapKind::Host | MapKind::Facts => Extent::default(),
+            MapKind::Host | MapKind::Facts | MapKind::Secrets => Extent::default(),
         };
         Self::Map(Arc::new(Map { entries, kind, extent }))
     }
@@ -263,6 +265,7 @@ impl Value {
     pub(super) fn as_entries(&self) -> Result<&Entries> {
         match self {
             Self::Map(map) if map.kind == MapKind::Plain => Ok(&map.entries),
+            Self::Map(map) if map.kind == MapKind::Secrets => fail!("name a single secret, as in secrets[\"NAME\"]"),
             Self::Map(_) => fail!("Ansible has more facts and variables of a host than Hearsay: name a single one"),
             _ => Err(self.mismatch("a mapping")),
         }

@@ -89,12 +89,19 @@ struct FolderReader<'a> {
 }
 
 impl FolderReader<'_> {
+    /// Returns whether a path belongs to the configuration.
+    fn has(&self, path: &Path) -> bool {
+        path.strip_prefix(self.top).is_ok_and(|inner| {
+            // Further down, a hidden file may be meant for the hosts, such as `files/.bashrc`.
+            !inner.as_os_str().as_encoded_bytes().starts_with(b".") && inner.iter().all(|name| name != ".git")
+        })
+    }
+
     fn add_folder(&mut self, folder: &Path) -> Result<(), Error> {
         for entry in fs::read_dir(folder).map_err(|error| unreadable(folder, &error))? {
             let entry = entry.map_err(|error| unreadable(folder, &error))?;
-            let (name, path) = (entry.file_name(), entry.path());
-            // Further down, a hidden file may be meant for the hosts, such as `files/.bashrc`.
-            if name == ".git" || (folder == self.top && name.as_encoded_bytes().starts_with(b".")) {
+            let path = entry.path();
+            if !self.has(&path) {
                 continue;
             }
 
@@ -114,8 +121,10 @@ impl FolderReader<'_> {
         let refuse = |problem: &str| Err(Error::Usage(format!("{} {problem}", path.display())));
         let target = fs::canonicalize(path).map_err(|error| unreadable(path, &error))?;
         // Somebody else may have written the commit, and must not get at the files of the person or machine that plans.
-        if !target.starts_with(self.top) || (target.is_dir() && path.starts_with(&target) && *path != target) {
-            return refuse("is a link that leads out of the folder, or in a circle: put a copy there");
+        if !self.has(&target) || (target.is_dir() && path.starts_with(&target) && *path != target) {
+            return refuse(
+                "is a link that leads out of the folder, to a hidden file, or in a circle: put a copy there",
+            );
         }
         if target.is_dir() {
             return self.add_folder(path);

@@ -82,6 +82,11 @@ impl RolloutFlags {
         Self { key, dry_run, detach, ..Self::default() }
     }
 
+    /// Returns whether the command waits for its work, and may then start more.
+    pub(super) fn is_repeatable(&self) -> bool {
+        self.key.is_none() && !self.dry_run && !self.detach
+    }
+
     /// Parses the choice of hosts in `--on`, after expanding each `@FILE`.
     pub(super) fn parse_hosts(&self) -> Result<Select, Error> {
         let current_folder = Path::new("");

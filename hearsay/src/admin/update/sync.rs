@@ -34,6 +34,18 @@ struct SyncResponse {
 
 impl UpdateSyncArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        // The hosts of a configuration may be behind several applies, and a sync takes one.
+        while self.sync_once(client, json).await? {
+            if !self.rollout.is_repeatable() {
+                output::warn("further hosts are behind another apply: repeat the sync when this one has ended");
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a further sync has work too.
+    async fn sync_once(&self, client: &Client, json: bool) -> Result<bool, Error> {
         let name = &self.name;
         let mut body = json!({});
         self.rollout.add_to_body(&mut body)?;
@@ -46,19 +58,22 @@ impl UpdateSyncArguments {
 
         let SyncResponse { update } = parse(&text)?;
         // A parse error is ignored, because the response to a repeated request has no plan.
-        if let Some(plan) = parse::<Plan>(&text).ok().filter(|_| !json) {
-            describe_plan(name, &plan).iter().try_for_each(output::print)?;
+        let plan = parse::<Plan>(&text).ok();
+        if let Some(plan) = plan.as_ref().filter(|_| !json) {
+            describe_plan(name, plan).iter().try_for_each(output::print)?;
         }
 
+        let has_more = update.is_some() && plan.is_some_and(|plan| plan.has_more);
         match update {
             Some(update) => {
                 self.rollout
                     .follow(client, update.get().to_owned(), json, interrupts)
-                    .await
+                    .await?
             }
-            None if json => output::print(text),
-            None => output::print("no host is lagging"),
+            None if json => output::print(text)?,
+            None => output::print("no host is lagging")?,
         }
+        Ok(has_more)
     }
 }
 
@@ -92,7 +107,14 @@ fn describe_plan(name: &str, plan: &Plan) -> Vec<String> {
             None => (&**host, format!("keeps the newer {installed}")),
         });
 
+    let held = plan.held.iter().map(|(host, id)| {
+        (
+            &**host,
+            format!("stays behind until the next apply, since update {id} was rolled back here"),
+        )
+    });
+
     std::iter::once(heading)
-        .chain(notes::group_by_line(current.chain(ahead)))
+        .chain(notes::group_by_line(current.chain(ahead).chain(held)))
         .collect()
 }

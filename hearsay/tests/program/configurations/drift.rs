@@ -28,7 +28,7 @@ fn a_host_notices_drift_by_itself_and_repairs_nothing() {
     assert_eq!((&drifted()[0]["since"], fleet.ports().as_str()), (&since, "80 1"));
     assert_eq!(fleet.run("history").stdout.matches("component.drifted").count(), 1);
 
-    fleet.apply("1 updated, 1 unchanged");
+    fleet.apply("h2  warning: what h2/app.conf had is kept as demo/h2/components/fleet/overwritten/");
     fleet.assert_exit("drift", 0, "nothing has drifted");
     assert_eq!(
         fleet
@@ -83,4 +83,29 @@ fn a_host_watches_the_things_in_a_stored_record() {
             .contains("file /srv/hearsay-sample/app.conf  is missing")
     });
     fleet.assert_exit("health", 0, "fleet  5d5bf88cd7c2  healthy");
+}
+
+#[test]
+fn a_sync_serves_all_applies_and_undoes_no_rollback() {
+    let fleet = Fleet::with_hosts(2);
+    fleet.declare(r#"file."DIR/app.conf" = { template = "app.conf.j2", secrets = "pw" }"#);
+    fleet.write("fleet/app.conf.j2", "{{ port }}-{{ secrets.pw }}");
+    fleet.set_secret("old");
+    fleet.apply("2 updated");
+    fleet.set_port("81");
+    fleet.assert_exit("apply FOLDER --on h1", 0, "1 updated");
+
+    fleet.set_secret("new");
+    fleet.assert_exit("update sync fleet --on all", 0, "1 updated");
+    assert_eq!(fleet.ports(), "81-new 80-new");
+
+    let sync = fleet.last_update();
+    fleet.roll_back(sync);
+    fleet.assert_exit("drift", 4, &format!("Update {sync} was rolled back here"));
+    fleet.assert_exit("update sync fleet --on all", 0, "h2  stays behind until the next apply");
+    assert_eq!(fleet.ports(), "81-new 80-old");
+
+    fleet.apply("1 updated, 1 unchanged");
+    fleet.set_secret("newer");
+    fleet.assert_exit("update sync fleet --on all", 0, "2 updated");
 }

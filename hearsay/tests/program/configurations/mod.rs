@@ -205,8 +205,29 @@ fn a_mistake_in_the_folder_changes_no_host() {
     fleet.assert_exit("apply FOLDER", 1, "FAILED: 2 untouched");
     assert_eq!(fleet.ports(), "missing missing");
 
-    std::os::unix::fs::symlink(fleet.path("login.toml"), fleet.path("fleet/stolen")).unwrap();
-    fleet.assert_exit("plan FOLDER", 2, "fleet/stolen is a link that leads out of the folder");
+    fleet.declare("file.'DIR/a' = { content = '', owner = 'nobdy' }");
+    fleet.assert_exit("plan FOLDER", 1, "file h1/a: this host has no user nobdy");
+
+    fleet.write("fleet/.env", "");
+    for target in ["../login.toml", ".env", "."] {
+        std::os::unix::fs::symlink(target, fleet.path("fleet/stolen")).unwrap();
+        fleet.assert_exit("plan FOLDER", 2, "fleet/stolen is a link that leads out of the folder");
+        fs::remove_file(fleet.path("fleet/stolen")).unwrap();
+    }
+}
+
+#[test]
+fn no_template_is_rendered_with_a_part_of_its_variables() {
+    let fleet = Fleet::with_hosts(1);
+    fleet.write("inventory/hosts", "h1\n");
+    fleet.write("inventory/group_vars/all/vault.yml", "$ANSIBLE_VAULT;1.1;AES256\n00\n");
+    let import = format!("host import {}", fleet.path("inventory/hosts").display());
+    fleet.assert_exit(&import, 0, "Vault has encrypted this file");
+    fleet.assert_exit("plan FOLDER", 1, "h1: Vault has encrypted a file of its variables");
+
+    fleet.write("inventory/group_vars/all/vault.yml", "");
+    fleet.assert_exit(&import, 0, "1 changed");
+    fleet.assert_exit("plan FOLDER", 4, "+port = 80");
 }
 
 #[test]
@@ -261,6 +282,21 @@ fn each_change_has_a_canary_and_hosts_share_their_lines() {
         .iter()
         .map(|row| row["canary"] == true);
     assert_eq!(Vec::from_iter(canaries), [false, true, false, true], "{update}");
+
+    // The same difference is another change if it comes from another file.
+    for (name, on) in [("shared", "h[1-2]"), ("odd", "h[3-4]")] {
+        let line = format!("file.'{}'.source = '{name}.txt'", fleet.path("shared").display());
+        fleet.write(&format!("fleet/{name}.toml"), &format!("on = '{on}'\n{line}\n"));
+        fleet.write(&format!("fleet/{name}.txt"), "y");
+    }
+    fleet.write("fleet/port.toml", "on = 'h4'\nvars.port = 81\n");
+    let update: Value = serde_json::from_str(&fleet.run("apply FOLDER --json").stdout).unwrap();
+    let canaries = update["hosts"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|row| row["canary"] == true);
+    assert_eq!(Vec::from_iter(canaries), [true, false, true, false], "{update}");
 }
 
 #[test]

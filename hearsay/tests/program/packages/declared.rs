@@ -94,3 +94,31 @@ fn versions_and_removals_are_undone() {
     host.assert_exit(&format!("update rollback {id}"), 0, "ROLLED_BACK");
     assert_eq!(host.package_state(), "library=1 old=1 vital=1 ; library");
 }
+
+#[test]
+fn a_new_package_brings_nothing_that_the_folder_declares_otherwise() {
+    if !require(&[APT]) {
+        return;
+    }
+
+    let host = AptHost::up();
+    for package in ["heavy=1", "light=1", "library=1"] {
+        host.publish("stable", package, &[]);
+    }
+    host.run_shell("apt-get install --yes library");
+    host.publish("stable", "library=2", &[]);
+    host.publish("stable", "app=1", &["Depends: heavy | light"]);
+    host.publish("stable", "modern=1", &["Depends: library (>= 2)"]);
+
+    host.apply(
+        "package.library.version = '1'\npackage.modern = {}",
+        1,
+        "the other packages need library 2",
+    );
+    host.apply(
+        "package.app = {}\npackage.heavy.absent = true\npackage.unknown.absent = true",
+        0,
+        "1 updated",
+    );
+    assert_eq!(host.package_state(), "app=1 library=1 light=1 ; light");
+}

@@ -98,7 +98,6 @@ impl UpdateKind for HookedArchive {
 
     fn footprint(&self, context: &mut StepContext, _: &Record) -> Result<Footprint> {
         Ok(Footprint {
-            stopped_units: Vec::new(),
             folders: vec![context.component.root(), context.component.releases()],
             ..Footprint::default()
         })

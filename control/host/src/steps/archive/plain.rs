@@ -212,7 +212,6 @@ impl UpdateKind for PlainArchive {
     fn footprint(&self, _: &mut StepContext, record: &Record) -> Result<Footprint> {
         let ReleasePaths { link, releases, .. } = ReleasePaths::from_record(record);
         Ok(Footprint {
-            stopped_units: Vec::new(),
             folders: vec![link, releases.canonicalize().unwrap_or(releases)],
             ..Footprint::default()
         })

@@ -55,7 +55,12 @@ impl<'a> HostMachine<'a> {
 
         let copy = self.store.keep_overwritten(Path::new(path))?;
         let line = format!("what {path} had is kept as {}", copy.display());
-        self.context.shell.log(&line);
+        // Taking over a file is expected to replace it, whereas a later edit may be somebody's only fix.
+        if spared.is_some() || self.manifests[1].files.contains_key(path) {
+            self.context.warn(&line);
+        } else {
+            self.context.shell.log(&line);
+        }
         Ok(())
     }
 }

@@ -26,10 +26,9 @@ use serde::{Deserialize, Serialize};
 
 use super::component::ComponentFolder;
 use super::health::CHECK_TIMEOUT;
-use super::kind::{Footprint, StepContext, UpdateKind, read_details};
+use super::kind::{Footprint, StepContext, UnitEffect, UpdateKind, read_details};
 use super::services::{self, RestartCounters};
 use super::{packages, run_to_completion};
-use crate::account::Owner;
 use machine::HostMachine;
 use store::Store;
 pub(crate) use store::secret_values;
@@ -53,6 +52,9 @@ struct Applied {
     fingerprint: String,
     /// The package manager, if packages change.
     manager: Option<Manager>,
+    /// The units that read the files which change.
+    #[serde(default)]
+    readers: BTreeSet<String>,
     /// The manifest's units that ran before the update.
     ran: BTreeSet<String>,
     /// The health checks of the manifest before this one.
@@ -126,27 +128,31 @@ impl UpdateKind for Configuration {
                 .for_each(|diff| context.shell.log(diff.trim_end()));
         }
         let changes = survey.differences.iter().map(ToString::to_string).collect();
-        context.notes.update(|report| report.notes.changes = changes)?;
+        context.notes.update(|report| {
+            report.notes.changes = changes;
+            report.notes.change_keys = survey.change_keys(&delivery);
+        })?;
 
         let is_identical = survey.differences.is_empty() && !new.force;
         Store::new(&context.component, ticket).create(&delivery, is_identical)?;
-        let (manager, mut details) = packages::prepare_declared(context, ticket, new, &survey.packages)?;
+        let (manager, mut details) =
+            packages::prepare_declared(context, ticket, new, &manifest.packages, &survey.packages)?;
 
-        let changing_files = || survey.files.iter().map(|path| &manifest.files[path]);
-        // A package may bring the account, so an unknown one is then an error only during the installation.
-        for owner in changing_files()
-            .filter_map(|file| file.owner.as_ref())
-            .filter(|_| manager.is_none())
-        {
-            Owner::resolve(owner)?;
-        }
+        let refreshed = manifest
+            .files
+            .iter()
+            .filter(|(path, _)| new.force || survey.files.contains(path));
+        let readers = refreshed
+            .flat_map(|(_, file)| file.readers.keys().cloned())
+            .collect::<BTreeSet<_>>();
 
-        let changes_only_files = survey.differences.len() == survey.files.len();
-        let is_unobserved = manifest.health.is_empty() && changing_files().all(|file| file.readers.is_empty());
+        let changes_only_files = survey.packages.is_empty() && !survey.has_differing_units;
+        let is_unobserved = manifest.health.is_empty() && readers.is_empty();
         details["configuration"] = serde_json::to_value(Applied {
             manifest: manifest.clone(),
             fingerprint: delivery.fingerprint.clone(),
             manager,
+            readers,
             ran: survey.running_units,
             old_health: current
                 .map(Applied::of)
@@ -157,7 +163,7 @@ impl UpdateKind for Configuration {
         Ok(Findings {
             previous: current.map(|record| record.release.version.clone()),
             is_identical,
-            is_inert: is_identical || (changes_only_files && is_unobserved && !new.force),
+            is_inert: is_identical || (changes_only_files && is_unobserved),
             details,
         })
     }
@@ -172,11 +178,19 @@ impl UpdateKind for Configuration {
     }
 
     fn footprint(&self, context: &mut StepContext, record: &Record) -> Result<Footprint> {
-        let mut footprint = with_packages(record, |packages| packages.footprint(context, record))?;
-        let units = Applied::of(record)?.manifest.units.into_iter();
-        let stopped = units.filter(|(_, unit)| unit.running == Some(false));
-        footprint.stopped_units = stopped.map(|(name, _)| name).collect();
-        Ok(footprint)
+        with_packages(record, |packages| packages.footprint(context, record))
+    }
+
+    fn effect_on_units(&self, context: &mut StepContext, record: &Record) -> Result<UnitEffect> {
+        let Applied { manifest, readers, .. } = Applied::of(record)?;
+        let stopped = manifest.units_with_running(false);
+        Ok(UnitEffect {
+            watched: (&(&readers | &manifest.units_with_running(true)) - &stopped)
+                .into_iter()
+                .collect(),
+            stopped: stopped.into_iter().collect(),
+            ..with_packages(record, |packages| packages.effect_on_units(context, record))?
+        })
     }
 
     fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {
@@ -222,11 +236,9 @@ impl UpdateKind for Configuration {
         let (units, commands) = if side == Side::Old {
             (ran, &old_health)
         } else {
-            let managed = manifest.units.iter().filter(|(_, unit)| unit.running == Some(true));
             // Between updates, somebody may stop a unit that is not managed.
             let journal = store.journal()?.filter(|_| context.has_task).unwrap_or_default();
-            let mut units = journal.running_readers(&manifest);
-            units.extend(managed.map(|(name, _)| name.clone()));
+            let units = &journal.running_readers(&manifest) | &manifest.units_with_running(true);
             (units, &manifest.health)
         };
 

@@ -23,6 +23,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::file::managed;
+use crate::mask::mask_text;
 use crate::steps::component::{ComponentFolder, create_folder, list_names};
 use crate::steps::{cannot, reserved};
 
@@ -154,6 +155,5 @@ pub(crate) fn secret_values(data: &Path, name: &str) -> Vec<String> {
 /// Returns an error whose text has none of these secrets.
 pub(super) fn without_secrets(component: &ComponentFolder, error: &anyhow::Error) -> anyhow::Error {
     let secrets = secret_values(component.data_folder(), &component.name());
-    let mask = |text: String, secret: &String| text.replace(secret, "***");
-    anyhow!(secrets.iter().fold(format!("{error:#}"), mask))
+    anyhow!(mask_text(format!("{error:#}"), &secrets))
 }

@@ -6,8 +6,11 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use hearsay_control::configuration::{FoundFile, compare_file, compare_package, compare_unit};
 use hearsay_control::model::configuration::{Delivery, Difference, Manifest, WantedPackage};
+use hearsay_control::model::report::CHANGES_MAX;
+use sha2::{Digest as _, Sha256};
 
 use super::{Applied, store, units};
+use crate::account::Owner;
 use crate::file::managed;
 use crate::steps::component::ComponentFolder;
 use crate::steps::kind::StepContext;
@@ -15,6 +18,9 @@ use crate::steps::{cannot, packages};
 
 /// The most bytes of diffs that one step prints, so that its log keeps all its lines.
 const DIFFS_BYTES_MAX: usize = 1 << 20;
+
+/// The length of the key of a change, in bytes.
+const KEY_BYTES: usize = 6;
 
 /// The beginning of the `thing` of a file.
 pub(super) const FILE_PREFIX: &str = "file ";
@@ -29,11 +35,38 @@ pub(super) struct Survey {
     pub(super) files: Vec<String>,
     /// The paths at which there is something that no update may replace.
     special_files: Vec<String>,
+    pub(super) has_differing_units: bool,
+    /// The units that have to be enabled or disabled.
+    switched_units: Vec<String>,
     /// The units that the manifest names, and that run.
     pub(super) running_units: BTreeSet<String>,
 }
 
 impl Survey {
+    /// Returns a short key for each difference. Two hosts share one if the same declaration makes the same change.
+    pub(super) fn change_keys(&self, delivery: &Delivery) -> Vec<String> {
+        let describe = |difference: &Difference| {
+            let path = difference.thing.strip_prefix(FILE_PREFIX).unwrap_or_default();
+            let file = delivery
+                .manifest
+                .files
+                .get(path)
+                .map(|file| (&file.check, &file.readers));
+            format!("{difference} {:?} {file:?}", delivery.origins.get(path))
+        };
+
+        let mut changes = Vec::from_iter(self.differences.iter().map(describe));
+        // A report has room for a limited number, so the last key stands for all further ones.
+        if changes.len() > CHANGES_MAX {
+            let rest = changes.split_off(CHANGES_MAX - 1).concat();
+            changes.push(rest);
+        }
+        changes
+            .iter()
+            .map(|change| hex::encode(&Sha256::digest(change)[..KEY_BYTES]))
+            .collect()
+    }
+
     /// Notes the `change` of a thing. Returns whether there is one.
     fn add(&mut self, thing: impl FnOnce() -> String, change: Option<String>) -> bool {
         let difference = change.map(|change| Difference { thing: thing(), change, diff: None });
@@ -68,7 +101,14 @@ pub(super) fn of_manifest(context: &mut StepContext, manifest: &Manifest) -> Res
             .units
             .get(&name)
             .and_then(|wanted| compare_unit(*wanted, found));
-        survey.add(|| format!("unit {name}"), change);
+        survey.has_differing_units |= survey.add(|| format!("unit {name}"), change);
+        let wants_enabled = manifest.units.get(&name).and_then(|wanted| wanted.enabled);
+        if wants_enabled
+            .zip(found.is_enabled)
+            .is_some_and(|(wanted, found)| wanted != found)
+        {
+            survey.switched_units.push(name.clone());
+        }
         if found.is_running {
             survey.running_units.insert(name);
         }
@@ -85,12 +125,26 @@ pub(super) fn of_delivery(context: &mut StepContext, delivery: &Delivery) -> Res
     if let Some(path) = survey.special_files.first() {
         bail!("{path} is a folder or a device here, and not a file: name the file itself");
     }
-    if survey.files.is_empty() {
-        return Ok(survey);
+    units::ensure_switchable(&survey.switched_units)?;
+    // A package may bring the account, so an unknown one is then an error only during the installation.
+    for path in survey.files.iter().filter(|_| survey.packages.is_empty()) {
+        let owner = manifest.files[path].owner.as_deref();
+        owner
+            .map(Owner::resolve)
+            .transpose()
+            .with_context(|| format!("{FILE_PREFIX}{path}"))?;
+    }
+
+    // Nobody should lose the watch over a thing without seeing it.
+    let former = Applied::in_force(&context.component).map_or_default(|applied| applied.manifest);
+    for thing in former.things().difference(&manifest.things()) {
+        survey.add(
+            || thing.clone(),
+            Some("has left the folder, and stays unmanaged".to_owned()),
+        );
     }
 
     // The old content of a file has the secrets of the manifest before.
-    let former = Applied::in_force(&context.component).map_or_default(|applied| applied.manifest);
     let has_secrets = |path| {
         [manifest, &former]
             .iter()

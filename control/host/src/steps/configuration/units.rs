@@ -1,6 +1,7 @@
 //! Examines and controls the systemd units of a configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::{Result, bail};
 use hearsay_control::configuration::{UnitState, UnitVerb};
@@ -8,7 +9,10 @@ use hearsay_control::configuration::{UnitState, UnitVerb};
 use crate::steps::services::{self, Unit};
 use crate::steps::shell::{OutputMode, Shell, tool_command};
 
-const PROPERTIES_OPTION: &str = "--property=Id,LoadState,ActiveState,UnitFileState";
+const PROPERTIES_OPTION: &str = "--property=Id,LoadState,ActiveState,SubState,Type,UnitFileState";
+
+/// The folder in which `systemctl link` and `enable` put their links.
+const LINKS_FOLDER: &str = "/etc/systemd/system";
 
 /// Returns the states of these units.
 pub(super) fn find(shell: &mut Shell, names: &BTreeSet<String>) -> Result<BTreeMap<String, UnitState>> {
@@ -49,10 +53,36 @@ fn is_enabled(shell: &mut Shell, unit: &Unit) -> Result<Option<bool>> {
     })
 }
 
+/// Fails if enabling or disabling one of these units could not be undone. `systemctl disable` also removes the link by
+/// which systemd knows an alias, or a unit whose file lies elsewhere.
+pub(super) fn ensure_switchable(names: &[String]) -> Result<()> {
+    for name in names {
+        let mut links = [name.clone(), format!("{name}.service")]
+            .map(|file| Path::new(LINKS_FOLDER).join(file))
+            .into_iter();
+        // A link to /dev/null masks the unit, which `systemctl enable` refuses itself.
+        if let Some(target) = links.find_map(|link| link.read_link().ok().filter(|target| target != "/dev/null")) {
+            bail!(
+                "the unit {name} is only a link to {}, which a rollback could lose: declare it by its own name, with its \
+                 file in {LINKS_FOLDER}",
+                target.display()
+            );
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn control(shell: &mut Shell, verb: UnitVerb, names: &BTreeSet<String>) -> Result<()> {
-    let names = Vec::from_iter(names.iter().cloned());
+    let mut names = Vec::from_iter(names.iter().cloned());
     if matches!(verb, UnitVerb::Reload | UnitVerb::Restart) {
         services::reset_failed(shell, &names);
+    }
+
+    if verb == UnitVerb::Reload {
+        // The unit of an init script stays active without its daemon, and a reload would not bring that back.
+        let mut units = services::show_properties(shell, PROPERTIES_OPTION, &names)?.into_iter();
+        let exited = names.extract_if(.., |_| units.next().is_some_and(|unit| unit.has_exited_daemon()));
+        services::restart(shell, &Vec::from_iter(exited))?;
     }
 
     let (verb, doing) = match verb {

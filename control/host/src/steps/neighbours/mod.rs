@@ -16,7 +16,7 @@ use anyhow::{Context, Result, anyhow};
 use hearsay_control::installer::{Record, Side, current};
 use serde::{Deserialize, Serialize};
 
-use super::kind::{Footprint, StepContext};
+use super::kind::{Footprint, StepContext, UnitEffect};
 use super::services::{self, RestartCounters, Unit};
 use super::{cannot, own, reserved, usage};
 use engine::EngineState;
@@ -40,6 +40,10 @@ pub(super) struct Neighbours {
     unwatched: Vec<String>,
     /// The release's services that had an unwatched daemon after the installation.
     newly_unwatched: Vec<String>,
+    /// The units that the update starts or reloads itself. They are judged like the release's services.
+    watched: Vec<String>,
+    /// The units that were running, and that the update stops on purpose, directly or through their dependencies.
+    displaced: Vec<String>,
     /// The containers that were running, if the change may restart Docker.
     engine: Option<EngineState>,
 }
@@ -47,36 +51,26 @@ pub(super) struct Neighbours {
 impl Neighbours {
     /// Finds the neighbours that are running now. `footprint` has the installed files that the change replaces. The
     /// result is empty on a host without systemd.
-    pub(super) fn find(context: &mut StepContext, record: &Record, footprint: &Footprint) -> Result<Self> {
-        let named = record.release.services.clone();
+    pub(super) fn find(
+        context: &mut StepContext,
+        record: &Record,
+        footprint: &Footprint,
+        effect: UnitEffect,
+    ) -> Result<Self> {
         if !services::has_systemd() {
             return Ok(Self::default());
         }
 
-        let uses_footprint = |user: &usage::ProcessUsage| user.files.iter().any(|file| footprint.contains(file));
-        let only_services = true;
-        let users = usage::list_processes(only_services)
-            .into_iter()
-            .filter(uses_footprint)
-            .filter_map(|user| user.unit);
-        let users = users.filter(|unit| !own::is_agent_unit(unit)).collect();
-        // The search for neighbours starts from the units that the release names, that the changing packages contain,
-        // or whose processes use the changing files.
-        let seeds = SeedUnits {
-            named,
-            shipped: footprint
-                .files
-                .iter()
-                .filter_map(|file| unit_defined_by(file))
-                .collect(),
-            users,
-        };
-        if seeds.named.is_empty() && seeds.shipped.is_empty() && seeds.users.is_empty() {
+        let UnitEffect { watched, stopped, removed } = effect;
+        let seeds = find_seeds([&record.release.services[..], &watched].concat(), footprint);
+        let stopping = find_seeds(stopped, &removed);
+        if seeds.is_empty() && stopping.is_empty() {
             return Ok(Self::default());
         }
 
         let mut all_units = services::show_all(&mut context.shell)?;
-        all_units.retain(|unit| !footprint.stopped_units.iter().any(|name| unit.has_name(name)));
+        let displaced = stopping.stopping_units(&all_units);
+        all_units.retain(|unit| !displaced.contains(&unit.name));
         let units: BTreeMap<String, NeighbourRule> = seeds.affected_units(&all_units).into_iter().collect();
 
         // Save the restart counters, so that the first health check notices a restart since now.
@@ -130,6 +124,8 @@ impl Neighbours {
             idle,
             unwatched,
             newly_unwatched,
+            watched,
+            displaced,
             engine,
             ..Self::default()
         })
@@ -147,7 +143,14 @@ impl Neighbours {
     /// Saves the neighbours beside the update's record. No file is created if there is nothing to save.
     pub(super) fn save(&self, context: &StepContext, record: &Record) -> Result<()> {
         let path = context.component.neighbours_file(record);
-        let lists = [&self.broken, &self.idle, &self.unwatched, &self.newly_unwatched];
+        let lists = [
+            &self.broken,
+            &self.idle,
+            &self.unwatched,
+            &self.newly_unwatched,
+            &self.watched,
+            &self.displaced,
+        ];
         let is_empty = self.units.is_empty() && lists.iter().all(|list| list.is_empty()) && self.engine.is_none();
         if is_empty && !path.exists() {
             Ok(())
@@ -247,6 +250,11 @@ impl Neighbours {
         }
     }
 
+    /// Starts the units that the update has stopped on purpose, once its restore has brought them back.
+    pub(super) fn start_displaced(&self, context: &mut StepContext) -> Result<()> {
+        services::start_stopped(&mut context.shell, &self.displaced)
+    }
+
     /// Starts the units that began to run after the update, once its rollback has stopped them. A failure is only a
     /// warning.
     pub(super) fn start_newcomers(&self, context: &mut StepContext) {
@@ -272,7 +280,8 @@ impl Neighbours {
 
     /// Records and saves the services whose new version has an unwatched daemon.
     pub(super) fn record_unwatched(&mut self, context: &mut StepContext, record: &Record) -> Result<()> {
-        let units = services::show(&mut context.shell, &record.release.services)?.into_iter();
+        let named = [&record.release.services[..], &self.watched].concat();
+        let units = services::show(&mut context.shell, &named)?.into_iter();
         self.newly_unwatched = units.filter(Unit::has_unwatched_daemon).map(|unit| unit.name).collect();
         if self.newly_unwatched.is_empty() {
             Ok(())
@@ -353,12 +362,14 @@ impl Neighbours {
             .map(|error| format!("{error:#}"))
             .collect();
 
-        let failed = failed_parts(context, services)?
+        // The parts of a watched unit that ran before are among the `names`. Others concern only the new version.
+        let named = [services, &self.watched].concat();
+        let failed = failed_parts(context, if side == Side::New { &named } else { services })?
             .into_iter()
             .filter(|part| !self.broken.contains(part) && !names.contains(part));
         problems.extend(failed.map(|part| format!("{part} is failed")));
 
-        let is_watched = |unit: &Unit| names.contains(&unit.name) || services.iter().any(|name| unit.has_name(name));
+        let is_watched = |unit: &Unit| names.contains(&unit.name) || named.iter().any(|name| unit.has_name(name));
         for unit in units_with_exited_daemon(context, &self.required_daemons(side))? {
             if is_watched(&unit) {
                 problems.push(format!("the daemon of {} has exited", unit.name));
@@ -376,6 +387,30 @@ impl Neighbours {
         } else {
             Err(anyhow!(problems.join(", and ")))
         }
+    }
+}
+
+/// Returns the units from which a search starts: the `named` ones, and those that a footprint contains, or whose
+/// processes use it.
+fn find_seeds(named: Vec<String>, footprint: &Footprint) -> SeedUnits {
+    if footprint.files.is_empty() && footprint.folders.is_empty() {
+        return SeedUnits { named, ..SeedUnits::default() };
+    }
+
+    let uses_footprint = |user: &usage::ProcessUsage| user.files.iter().any(|file| footprint.contains(file));
+    let only_services = true;
+    let users = usage::list_processes(only_services).into_iter().filter(uses_footprint);
+    let users = users
+        .filter_map(|user| user.unit)
+        .filter(|unit| !own::is_agent_unit(unit));
+    SeedUnits {
+        named,
+        shipped: footprint
+            .files
+            .iter()
+            .filter_map(|file| unit_defined_by(file))
+            .collect(),
+        users: users.collect(),
     }
 }
 

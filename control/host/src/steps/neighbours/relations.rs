@@ -31,6 +31,22 @@ pub(super) enum NeighbourRule {
 }
 
 impl SeedUnits {
+    pub(super) fn is_empty(&self) -> bool {
+        self.named.is_empty() && self.shipped.is_empty() && self.users.is_empty()
+    }
+
+    /// Returns the names of the running daemons that would stop with these units, including themselves.
+    pub(super) fn stopping_units(&self, units: &[Unit]) -> Vec<String> {
+        let is_named = |unit: &&Unit| unit.is_active() && self.named.iter().any(|name| unit.has_name(name));
+        let bound = self
+            .affected_units(units)
+            .into_iter()
+            .filter(|(_, rule)| *rule != NeighbourRule::Loose);
+
+        let named = units.iter().filter(is_named).map(|unit| unit.name.clone());
+        named.chain(bound.map(|(name, _)| name)).collect()
+    }
+
     /// Returns whether the changing packages contain a unit, or the template of which it is an instance.
     fn ships(&self, unit: &Unit) -> bool {
         let template = |name: &str| name.split_once('@').map(|(prefix, _)| format!("{prefix}@.service"));

@@ -12,6 +12,7 @@ use hearsay_control::model::step::Ticket;
 use serde_json::Value;
 
 use super::manager::{Package, PackageChange, WantedPackages};
+use super::needs::KeptPackage;
 use super::store::PackageStore;
 use super::{PackageDetails, Packages, ensure_not_held, for_manager, system_manager, uses_dpkg_root};
 use crate::steps::kind::{StepContext, require_programs_and_root};
@@ -45,12 +46,13 @@ pub(in crate::steps) fn declared_versions(
     Ok(versions)
 }
 
-/// Stores the files with which the `differing` packages change, and return. Returns the package manager, unless there are
+/// Stores the files with which the `differing` ones of the `declared` packages change, and return. Returns the package manager, unless there are
 /// no such packages, and the details for the update's record.
 pub(in crate::steps) fn prepare_declared(
     context: &mut StepContext,
     ticket: &Ticket,
     release: &Release,
+    declared: &Declared,
     differing: &Declared,
 ) -> Result<(Option<ManagerName>, Value)> {
     if differing.is_empty() {
@@ -65,9 +67,9 @@ pub(in crate::steps) fn prepare_declared(
     let store = PackageStore::new(packages.0, context, ticket);
     store.create()?;
 
-    let mut changes = packages.additions(context, &store, differing)?;
-    let removals = packages.removals(context, &store, differing, &changes)?;
-    changes.extend(removals);
+    let mut changes = packages.additions(context, &store, declared, differing)?;
+    changes.extend(packages.removals(context, differing)?);
+    packages.ensure_unneeded(context, &store, &changes)?;
     store.fill_old(context, release, None, &changes)?;
 
     let requested = packages.0.requested_packages(context).unwrap_or_default();
@@ -83,6 +85,7 @@ impl Packages {
         &self,
         context: &mut StepContext,
         store: &PackageStore,
+        declared: &Declared,
         differing: &Declared,
     ) -> Result<Vec<PackageChange>> {
         let mut wanted = WantedPackages::default();
@@ -99,6 +102,22 @@ impl Packages {
 
         let may_refresh = true;
         let mut changes = store.fill_new(context, &wanted, may_refresh)?;
+        let contradicts = |change: &&PackageChange| match declared.get(&change.new.name) {
+            Some(WantedPackage::Absent) => true,
+            Some(WantedPackage::Version(version)) => !self.0.has_version(&change.new, version),
+            Some(WantedPackage::Present) | None => false,
+        };
+
+        // apt can often do without a package, but must not be told of one that it does not know.
+        while let Some(PackageChange { new, .. }) = changes.iter().find(contradicts) {
+            let Package { name, version, .. } = new;
+            if declared[name] != WantedPackage::Absent || wanted.unwanted.contains(name) {
+                bail!("the other packages need {name} {version}, which the folder declares otherwise: change that");
+            }
+            wanted.unwanted.push(name.clone());
+            changes = store.fill_new(context, &wanted, may_refresh)?;
+        }
+
         for Package { name, version, .. } in &wanted.pinned {
             // The manager also accepts a name that other packages provide, which would never count as installed.
             let is_wanted = |change: &PackageChange| {
@@ -113,44 +132,50 @@ impl Packages {
         Ok(changes)
     }
 
-    /// Returns the changes that remove packages. Fails if a package that stays, or one of the `additions`, needs one.
-    fn removals(
-        &self,
-        context: &mut StepContext,
-        store: &PackageStore,
-        differing: &Declared,
-        additions: &[PackageChange],
-    ) -> Result<Vec<PackageChange>> {
+    /// Returns the changes that remove packages.
+    fn removals(&self, context: &mut StepContext, differing: &Declared) -> Result<Vec<PackageChange>> {
         let unwanted = differing.iter().filter(|(_, state)| **state == WantedPackage::Absent);
         let names = Vec::from_iter(unwanted.map(|(name, _)| &**name));
         if names.is_empty() {
             return Ok(Vec::new());
         }
+
         let installed = self.0.installed(context, &names)?;
         ensure_not_held(&installed)?;
-
-        // The manager knows what would break if changes were undone, so it is asked about the reverse of these.
-        let installations = installed
-            .iter()
-            .map(|found| PackageChange::adding(found.package.clone()));
-        let reversed = Vec::from_iter(installations.chain(additions.iter().filter_map(PackageChange::reversed)));
-        let new_files = Vec::from_iter(additions.iter().map(|change| store.file(Side::New, &change.new)));
-
-        let needed = self
-            .0
-            .packages_to_keep(context, &Vec::from_iter(&reversed), &new_files)?;
-        if let Some(need) = needed.iter().find(|need| names.contains(&&*need.package)) {
-            bail!(
-                "the package {} cannot be removed, since {}: declare that absent too",
-                need.package,
-                need.reason
-            );
-        }
-
         Ok(installed
             .into_iter()
             .map(|found| PackageChange::removing(found.package))
             .collect())
+    }
+
+    /// Fails if these changes remove a package that another one needs afterwards.
+    pub(super) fn ensure_unneeded(
+        &self,
+        context: &mut StepContext,
+        store: &PackageStore,
+        changes: &[PackageChange],
+    ) -> Result<()> {
+        let (removals, others): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.is_removal);
+        if removals.is_empty() {
+            return Ok(());
+        }
+
+        // The manager knows what would break if changes were undone, so it is asked about the reverse of these.
+        let reversed = Vec::from_iter(changes.iter().filter_map(PackageChange::reversed));
+        let new_files = Vec::from_iter(others.iter().map(|change| store.file(Side::New, &change.new)));
+        let needed = self
+            .0
+            .packages_to_keep(context, &Vec::from_iter(&reversed), &new_files)?;
+
+        match needed
+            .iter()
+            .find(|need| removals.iter().any(|change| change.new.name == need.package))
+        {
+            Some(KeptPackage { package, reason }) => {
+                bail!("the package {package} cannot be removed, since {reason}: declare that absent too")
+            }
+            None => Ok(()),
+        }
     }
 
     /// Marks those of a configuration's `declared` packages as requested that the host has at this side of the changes.

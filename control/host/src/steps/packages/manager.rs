@@ -249,7 +249,7 @@ impl PackageChange {
     /// Returns the change from the new version to the old one, or `None` if this one adds its package.
     pub(super) fn reversed(&self) -> Option<Self> {
         Some(Self {
-            old: Some(self.new.clone()),
+            old: self.package_at(Side::New).cloned(),
             ..Self::adding(self.old.clone()?)
         })
     }

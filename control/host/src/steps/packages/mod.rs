@@ -26,7 +26,8 @@ use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::kind::{
-    Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details, require_programs_and_root,
+    Footprint, StepContext, UnitEffect, UpdateKind, build_findings, changed_error, read_details,
+    require_programs_and_root,
 };
 use super::shell::is_on_path;
 use super::transaction::TransactionGuard;
@@ -109,6 +110,30 @@ impl Packages {
             suspends_needrestart: record.release.no_needrestart,
             is_undoing: false,
         }
+    }
+
+    /// Returns the installed files of the packages that the update removes, or of those that it installs.
+    fn installed_files(&self, context: &mut StepContext, record: &Record, is_removal: bool) -> Result<Footprint> {
+        let PackageDetails { mut changes, .. } = read_details(record)?;
+        changes.retain(|change| change.is_removal == is_removal);
+
+        let installed = self.0.installed_versions(context, &changes)?;
+        let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
+        let paths = if packages.is_empty() || uses_dpkg_root() {
+            String::new()
+        } else {
+            self.0.owned_paths(context, &packages)?
+        };
+
+        // Folders are left out, because many packages own a folder such as /etc, and a process that names one in its
+        // arguments would count as a user of the package.
+        let is_file = |path: &&str| path.starts_with('/') && !std::path::Path::new(path).is_dir();
+        let files = paths
+            .lines()
+            .filter(is_file)
+            .map(|path| usage::without_usr_prefix(path).to_owned())
+            .collect();
+        Ok(Footprint { files, folders: Vec::new() })
     }
 
     /// Fills in the installed version of each change as its old version, and logs the change. Fails if a package is
@@ -302,6 +327,9 @@ impl UpdateKind for Packages {
             }
         }
 
+        // dnf would remove a package too that has come to need a removed one.
+        self.ensure_unneeded(context, &PackageStore::new(self.0, context, &record.ticket), &changes)?;
+
         let transaction = self.install_transaction(context, record, &changes);
         if transaction.is_empty() {
             return Ok(());
@@ -312,27 +340,14 @@ impl UpdateKind for Packages {
     }
 
     fn footprint(&self, context: &mut StepContext, record: &Record) -> Result<Footprint> {
-        // The daemons of a package that is removed are meant to stop.
-        let PackageDetails { mut changes, .. } = read_details(record)?;
-        changes.retain(|change| !change.is_removal);
+        let is_removal = false;
+        self.installed_files(context, record, is_removal)
+    }
 
-        let installed = self.0.installed_versions(context, &changes)?;
-        let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
-        let paths = if packages.is_empty() || uses_dpkg_root() {
-            String::new()
-        } else {
-            self.0.owned_paths(context, &packages)?
-        };
-
-        // Folders are left out, because many packages own a folder such as /etc, and a process that names one in its
-        // arguments would count as a user of the package.
-        let is_file = |path: &&str| path.starts_with('/') && !std::path::Path::new(path).is_dir();
-        let files = paths
-            .lines()
-            .filter(is_file)
-            .map(|path| usage::without_usr_prefix(path).to_owned())
-            .collect();
-        Ok(Footprint { files, ..Footprint::default() })
+    fn effect_on_units(&self, context: &mut StepContext, record: &Record) -> Result<UnitEffect> {
+        let is_removal = true;
+        let removed = self.installed_files(context, record, is_removal)?;
+        Ok(UnitEffect { removed, ..UnitEffect::default() })
     }
 
     fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {

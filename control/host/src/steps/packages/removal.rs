@@ -31,6 +31,6 @@ impl Packages {
             .filter(|path| !path.is_dir())
             .map(|path| without_usr_prefix(&path.to_string_lossy()).to_owned())
             .collect();
-        Ok(Footprint { files, ..Footprint::default() })
+        Ok(Footprint { files, folders: Vec::new() })
     }
 }

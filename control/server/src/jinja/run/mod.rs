@@ -17,7 +17,7 @@ use super::fault::{Fault, Result, fail};
 use super::filters::patterns::PatternCache;
 use super::hosts::missing_variable;
 use super::template::{Template, count_final_newlines};
-use super::value::{DeferredText, Entries, Value};
+use super::value::{DeferredText, Entries, MapKind, Value};
 use super::{operators, python};
 use output::Output;
 use scope::{Object, Scope};
@@ -102,7 +102,7 @@ impl<'a> Run<'a> {
             ("secrets", _) if own.is_none() || !self.secrets.is_empty() => {
                 self.has_read_secrets |= !self.secrets.is_empty();
                 let entry = |(name, value): (&String, &String)| (name.as_str().into(), value.as_str().into());
-                Value::map(self.secrets.iter().map(entry).collect())
+                Value::map_of_kind(self.secrets.iter().map(entry).collect(), MapKind::Secrets)
             }
             (_, Some(value)) => value.clone(),
             // As in Ansible, `hostvars` lacks these two.

@@ -16,7 +16,7 @@ use hearsay_web::Problem;
 use serde::Serialize;
 
 use super::read_inventory;
-use super::standing::{self, Standing};
+use super::standing::{self, Lag, Standing};
 use crate::service::App;
 use crate::service::access::Account;
 use crate::service::components::choose_visible_hosts;
@@ -74,7 +74,10 @@ impl DriftReport {
                 host,
                 configuration: release.name.clone(),
                 version: release.version.clone(),
-                reason: lag?.reason,
+                reason: lag.map(|Lag { reason, held_by, .. }| match held_by {
+                    Some(id) => format!("{reason}. Update {id} was rolled back here, so no sync changes it"),
+                    None => reason,
+                })?,
             })
         }));
     }
@@ -123,6 +126,13 @@ impl App {
                 // The hosts of an open apply are about to change, or to return.
                 let hosts = &chosen - &store.hosts_in_open_updates(name)?;
                 let found = standing::find(store, &app.artifacts, &inventory, name, &hosts)?;
+                let is_claimed = |host: &String| found.iter().any(|standing| standing.claimed.contains(host));
+                let holders = standing::holders(store.components()?, name);
+                if let Some(host) = holders.keys().find(|host| hosts.contains(*host) && !is_claimed(host)) {
+                    let problem =
+                        format!("the server no longer has the apply of {name} that {host} has: apply it again");
+                    report.problems.push(problem);
+                }
                 found.into_iter().for_each(|standing| report.add_standing(standing));
             }
             Ok(report)

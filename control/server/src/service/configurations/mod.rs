@@ -6,7 +6,7 @@ pub(crate) mod drift;
 mod standing;
 mod sync;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -31,9 +31,11 @@ use sha2::{Digest as _, Sha256};
 use super::access::Account;
 use super::updates::{StartedUpdate, generate_ticket};
 use super::{App, check_error_to_problem, internal_error};
+use crate::clock::wall_time;
 use crate::configuration::{Folder, Inventory, Resolver};
 use crate::driver::DriverMessage;
 use crate::secret;
+use crate::store::artifacts::ArtifactChange;
 use crate::store::readers::ReadKind;
 use crate::store::{self, Store};
 
@@ -218,6 +220,7 @@ impl App {
 
         let (folder, deliveries) = self.render_request(&account, &name, &mut request).await?;
         release.artifact = Some(self.store_folder(&folder).await?);
+        self.renew_former_folders(&account, &name).await?;
 
         let defaults = NewUpdate::new(release, Select::of_names(deliveries.keys()));
         let update = NewUpdate {
@@ -234,6 +237,17 @@ impl App {
         };
         let dry_run = false;
         self.submit_update(start, dry_run, replayed).await
+    }
+
+    /// Restarts the retention of the folders that hosts have now. A rollback leads back to them.
+    async fn renew_former_folders(self: &Arc<Self>, account: &Account, name: &str) -> Result<(), Problem> {
+        let (name, account) = (name.to_owned(), account.name.clone());
+        let standing = self.read(move |store| store.standing_updates(&name, &account)).await?;
+
+        for folder in BTreeSet::from_iter(standing.into_iter().filter_map(|saved| saved.update.release.artifact)) {
+            self.change_artifact(ArtifactChange::Renew(folder, wall_time())).await?;
+        }
+        Ok(())
     }
 
     /// Stores a folder as an artifact. It is encrypted, because its files and variables may have passwords.

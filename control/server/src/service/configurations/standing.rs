@@ -10,7 +10,8 @@ use anyhow::Context as _;
 use hearsay_control::fleet::HostComponent;
 use hearsay_control::model::component::Component;
 use hearsay_control::model::configuration::Delivery;
-use hearsay_control::model::update::{SavedUpdate, Update};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::update::{HostState, SavedUpdate, Update};
 
 use crate::configuration::{Folder, Inventory, Resolver};
 use crate::files::ArtifactFolder;
@@ -25,10 +26,22 @@ pub(super) struct Standing {
     pub(super) claimed: BTreeSet<String>,
 }
 
+impl Standing {
+    /// Returns the hosts that a sync would change.
+    pub(super) fn due_hosts(&self) -> impl Iterator<Item = &String> {
+        let hosts = self.hosts.iter().flatten();
+        hosts
+            .filter(|(_, lag)| lag.as_ref().is_some_and(|lag| lag.held_by.is_none()))
+            .map(|(host, _)| host)
+    }
+}
+
 /// What a host that is behind lacks.
 pub(super) struct Lag {
     pub(super) reason: String,
     pub(super) delivery: Arc<Delivery>,
+    /// The update whose rollback a sync would undo on this host, if any.
+    pub(super) held_by: Option<JobId>,
 }
 
 /// Returns the hosts that have the configuration `name`, each with its entry.
@@ -57,10 +70,13 @@ pub(super) fn find(
         }
         let folder = read_folder(store, artifacts, &update);
 
-        // Its own hosts stay with it even if its `--on` fails now, or an older apply would take them back.
+        // Its own hosts stay with it even if its `--on` no longer chooses them, or an older apply would take them back.
         let mut scope = BTreeSet::from_iter(hosts.into_iter().map(|row| row.host));
-        let undone = &scope & &undone_hosts(&update, &withdrawn);
+        let undone = restored_hosts(&update, withdrawn.iter().filter(|other| other.update.id < update.id));
+        let undone = &scope & &undone.into_keys().collect();
         match folder.as_ref().map(|folder| folder.scope(&inventory.hosts)) {
+            // The rollback of an earlier apply has taken away what this one had found. It stays successful, but must
+            // bring that neither back to those hosts, nor to new ones.
             _ if !undone.is_empty() => scope = &scope - &undone,
             Ok(Ok(chosen)) => scope.extend(chosen),
             _ => scope.extend(wanted.iter().filter(|host| !holders.contains_key(*host)).cloned()),
@@ -68,7 +84,13 @@ pub(super) fn find(
 
         let claimed = BTreeSet::from_iter(unclaimed.extract_if(.., |host| scope.contains(host)));
         if !claimed.is_empty() {
-            let hosts = folder.and_then(|folder| compare(store, inventory, &update, &folder, &holders, &claimed));
+            let mut hosts = folder.and_then(|folder| compare(store, inventory, &update, &folder, &holders, &claimed));
+            // Variables and secrets stay changed after a rollback, so even the old folder may give the same files again.
+            for (host, id) in restored_hosts(&update, withdrawn.iter()) {
+                if let Some(Some(lag)) = hosts.as_mut().ok().and_then(|hosts| hosts.get_mut(&host)) {
+                    lag.held_by = Some(id);
+                }
+            }
             found.push(Standing { update, hosts, claimed });
         }
     }
@@ -92,18 +114,23 @@ fn applies(store: &Store, name: &str) -> store::Result<Vec<SavedUpdate>> {
     Ok(applies.into_values().rev().collect())
 }
 
-/// Returns the hosts on which the rollback of an earlier apply has taken away what `update` had found there. It stays
-/// successful, but must bring that neither back to them, nor to new hosts.
-fn undone_hosts(update: &Update, withdrawn: &[SavedUpdate]) -> BTreeSet<String> {
-    let is_undone_later = |other: &&SavedUpdate| {
-        other.update.id < update.id
-            && other
-                .update
-                .ended_at
-                .is_none_or(|ended_at| ended_at > update.created_at)
-    };
-    let rows = withdrawn.iter().filter(is_undone_later).flat_map(|other| &other.hosts);
-    rows.filter(|row| !row.unchanged).map(|row| row.host.clone()).collect()
+/// Returns the hosts that the rollbacks of these `withdrawn` updates have changed since `update` began, each with the
+/// number of one.
+fn restored_hosts<'a>(update: &Update, withdrawn: impl Iterator<Item = &'a SavedUpdate>) -> BTreeMap<String, JobId> {
+    let later = withdrawn.filter(|other| {
+        other
+            .update
+            .ended_at
+            .is_none_or(|ended_at| ended_at > update.created_at)
+    });
+    let mut hosts = BTreeMap::new();
+    for SavedUpdate { update: other, hosts: rows } in later {
+        let changed = rows
+            .iter()
+            .filter(|row| !row.unchanged && row.state != HostState::Skipped);
+        hosts.extend(changed.map(|row| (row.host.clone(), other.id)));
+    }
+    hosts
 }
 
 fn read_folder(store: &Store, artifacts: &ArtifactFolder, update: &Update) -> anyhow::Result<Folder> {
@@ -140,7 +167,10 @@ fn compare(
         };
 
         let delivery = Arc::new(delivery);
-        hosts.insert(host.name.clone(), reason.map(|reason| Lag { reason, delivery }));
+        hosts.insert(
+            host.name.clone(),
+            reason.map(|reason| Lag { reason, delivery, held_by: None }),
+        );
     }
     Ok(hosts)
 }

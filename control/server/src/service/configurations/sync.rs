@@ -29,29 +29,52 @@ impl App {
         hosts: BTreeSet<String>,
     ) -> Result<(Plan, Option<Start>), Problem> {
         let (app, component) = (Arc::clone(self), name.to_owned());
-        let read =
-            move |store: &Store| standing::find(store, &app.artifacts, &read_inventory(store)?, &component, &hosts);
-        let mut found = self.read_in(ReadKind::List, read).await?;
-
-        let needs_work = |standing: &Standing| {
-            let hosts = standing.hosts.as_ref();
-            hosts.map_or(true, |hosts| hosts.values().any(Option::is_some))
+        let read = move |store: &Store| {
+            // Until an open apply has ended, its hosts seem to be behind the one before.
+            let busy = store
+                .hosts_in_open_updates(&component)?
+                .intersection(&hosts)
+                .next()
+                .cloned();
+            let found = standing::find(store, &app.artifacts, &read_inventory(store)?, &component, &hosts)?;
+            Ok((busy, found))
         };
+        let (busy, mut found) = self.read_in(ReadKind::List, read).await?;
+        if let Some(host) = busy {
+            let detail = format!("an update of {name} is open on {host}: wait for it. Nothing was started");
+            return Err(Problem::new(409, "conflict", detail));
+        }
         if found.is_empty() {
             let detail = format!("no apply of {name} has included these hosts: run `hearsay apply`");
             return Err(Problem::new(404, "not found", detail));
         }
-        let Standing { update, hosts, .. } = found.swap_remove(found.iter().position(needs_work).unwrap_or(0));
-        let hosts =
-            hosts.map_err(|error| Problem::new(409, "conflict", format!("{}: {error:#}", update.release.title())))?;
 
+        let lags = found.iter().flat_map(|standing| standing.hosts.iter().flatten());
+        let held = lags
+            .filter_map(|(host, lag)| Some((host.clone(), lag.as_ref()?.held_by?)))
+            .collect();
+
+        // An apply that cannot be rendered, or whose hosts are absent, must not keep the others from their turn.
+        let is_ready = |standing: &Standing| standing.due_hosts().any(|host| self.is_connected(host));
+        let has_work = |standing: &Standing| standing.hosts.is_err() || standing.due_hosts().next().is_some();
+        let position = found.iter().position(is_ready).or(found.iter().position(has_work));
+        let Standing { update, hosts, .. } = found.remove(position.unwrap_or(0));
+        let has_more = found
+            .iter()
+            .any(|standing| standing.hosts.is_err() || is_ready(standing));
+
+        let title = update.release.title();
+        let hosts = hosts.map_err(|error| Problem::new(409, "conflict", format!("{title}: {error:#}")))?;
         let current = hosts
             .iter()
             .filter(|(_, lag)| lag.is_none())
             .map(|(host, _)| host.clone())
             .collect();
-        let lags = hosts.into_iter().filter_map(|(host, lag)| Some((host, lag?.delivery)));
-        let deliveries = Deliveries::from_iter(lags);
+        let due = hosts
+            .into_iter()
+            .filter_map(|(host, lag)| Some((host, lag.filter(|lag| lag.held_by.is_none())?.delivery)));
+        let deliveries = Deliveries::from_iter(due);
+
         let source = update.sync_of.unwrap_or(update.id);
         let plan = Plan {
             source,
@@ -62,6 +85,8 @@ impl App {
             ahead: BTreeMap::new(),
             rolled_back: BTreeMap::new(),
             unhealthy: BTreeMap::new(),
+            held,
+            has_more,
         };
         if deliveries.is_empty() {
             return Ok((plan, None));

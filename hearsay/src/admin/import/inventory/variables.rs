@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use anyhow::{Context as _, Result};
-use hearsay_control::model::inventory::{UNSAFE_KEY, Variable, Variables, is_template};
+use hearsay_control::model::inventory::{UNREAD_VAULT, UNSAFE_KEY, Variable, Variables, is_template};
 
 use super::Diagnostic;
 use super::document::YamlReader;
@@ -109,9 +109,11 @@ impl InlineVariables {
 pub(in crate::admin::import) fn parse_file(text: &str) -> Result<(Variables, Vec<Diagnostic>), Diagnostic> {
     let mut warnings = Vec::new();
     if text.starts_with("$ANSIBLE_VAULT") {
-        let detail = "Vault has encrypted this file, so its variables are not imported, and override no others: \
-                      store them with `hearsay secret set`";
-        return Ok((Variables::new(), vec![(1, detail.to_owned())]));
+        let detail = "Vault has encrypted this file, so its variables are not imported, and its hosts can have no \
+                      templates: `ansible-inventory --list --yaml --ask-vault-pass` decrypts it";
+        let mut variables = Variables::new();
+        variables.insert(UNREAD_VAULT.to_owned(), Variable::Bool(true));
+        return Ok((variables, vec![(1, detail.to_owned())]));
     }
     // Like Ansible, try JSON first. YAML 1.1 would read `1e3` as a text.
     if let Ok(variables) = serde_json::from_str(text) {
