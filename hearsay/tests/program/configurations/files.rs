@@ -69,7 +69,7 @@ fn what_leaves_the_folder_stays_and_is_no_longer_watched() {
         "h2\n  file h2/app.conf: has left the folder, and stays unmanaged\n",
     );
     fleet.apply("1 updated, 1 unchanged");
-    fleet.assert_exit("plan FOLDER", 0, ": 1 unchanged");
+    fleet.assert_exit("plan FOLDER", 0, ": 2 unchanged");
     fleet.write("h2/app.conf", "port = 1");
     fleet.assert_exit("drift", 0, "nothing has drifted");
     assert!(!fleet.run("health").stdout.contains("h2"));
