@@ -118,7 +118,7 @@ impl Template {
         let is_expression = true;
         let mut text = String::new();
         for (_, part) in
-            machinery::tokenize(source, is_expression, SyntaxConfig::default()).map_while(|token| token.ok())
+            machinery::tokenize(source, is_expression, SyntaxConfig::default()).map_while(std::result::Result::ok)
         {
             let inside = &source[part.start_offset as usize + 1..part.end_offset as usize - 1];
             text += &if is_verbatim {

@@ -94,11 +94,10 @@ fn manifest_of(record: &Record) -> Manifest {
 
 pub(super) async fn install(process: &StepProcess, record: &Record) -> Result<()> {
     let ticket = &record.ticket;
-    let mut software = process.software.borrow_mut();
-    if software.is_sound() {
-        software.configured.found_sound.insert(ticket.clone());
+    if process.software.borrow().is_sound() {
+        let found_sound = &mut process.software.borrow_mut().configured.found_sound;
+        found_sound.insert(ticket.clone());
     }
-    drop(software);
 
     let mut machine = ConfiguredMachine { process, ticket };
     configuration::apply(&mut machine, &manifest_of(record), record.release.force).await?;

@@ -68,7 +68,7 @@ impl UpdateSyncArguments {
             Some(update) => {
                 self.rollout
                     .follow(client, update.get().to_owned(), json, interrupts)
-                    .await?
+                    .await?;
             }
             None if json => output::print(text)?,
             None => output::print("no host is lagging")?,

@@ -277,7 +277,7 @@ impl PackageChange {
     /// Returns the old or the new version of the package. An added package has no old one, and a removed one no new.
     pub(super) fn package_at(&self, side: Side) -> Option<&Package> {
         if side == Side::New {
-            Some(&self.new).filter(|_| !self.is_removal)
+            (!self.is_removal).then_some(&self.new)
         } else {
             self.old.as_ref()
         }

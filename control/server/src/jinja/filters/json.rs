@@ -84,7 +84,7 @@ impl JsonWriter {
         match value {
             Value::Text(text) => self.write_text(text),
             Value::List(list) => {
-                self.write_all(['[', ']'], &list.items, level, |own, item| own.write(item, level + 1))?
+                self.write_all(['[', ']'], &list.items, level, |own, item| own.write(item, level + 1))?;
             }
             Value::Map(_) => {
                 let (entries, keys) = (value.as_entries()?, value.items()?);

@@ -41,10 +41,10 @@ pub(super) fn find(name: &str) -> Option<RunningFilter> {
         "select" => |run, input, arguments| choose(run, input, None, arguments, true),
         "reject" => |run, input, arguments| choose(run, input, None, arguments, false),
         "selectattr" => {
-            |run, input, mut arguments| choose(run, input, Some(first_of(&mut arguments)?), arguments, true)
+            |run, input, mut arguments| choose(run, input, Some(&first_of(&mut arguments)?), arguments, true)
         }
         "rejectattr" => {
-            |run, input, mut arguments| choose(run, input, Some(first_of(&mut arguments)?), arguments, false)
+            |run, input, mut arguments| choose(run, input, Some(&first_of(&mut arguments)?), arguments, false)
         }
         "sort" => sort,
         "unique" => unique,
@@ -185,7 +185,7 @@ fn extract(run: &mut Run<'_>, input: &Value, arguments: Arguments) -> Result<Val
 fn choose(
     run: &mut Run<'_>,
     input: &Value,
-    path: Option<Value>,
+    path: Option<&Value>,
     mut arguments: Arguments,
     wanted: bool,
 ) -> Result<Value> {
@@ -193,7 +193,7 @@ fn choose(
     let test = first_of(&mut arguments).ok();
 
     let mut chosen = Vec::new();
-    for (item, tested) in items.iter().zip(attributes(run, &items, path.as_ref())?) {
+    for (item, tested) in items.iter().zip(attributes(run, &items, path)?) {
         run.step()?;
         let holds = match &test {
             Some(test) => predicates::apply(run, test.as_text()?, &tested, arguments.clone())?,

@@ -223,7 +223,7 @@ impl YamlWriter {
             let (before, after) = (&text[..offset], &text[offset + character.len_utf8()..]);
             match (character, margin) {
                 (' ', Some(margin)) if self.breaks_between(before, after) && !after.starts_with(' ') => {
-                    self.begin_line(margin)
+                    self.begin_line(margin);
                 }
                 ('\n', Some(margin)) => {
                     // A single line break would be read as a space.
@@ -266,7 +266,7 @@ impl YamlWriter {
                     self.put(if after.starts_with(' ') { "\\" } else { "" });
                 }
                 _ if let Some((_, name)) = NAMED.iter().find(|(own, _)| *own == character) => {
-                    self.put(&format!("\\{name}"))
+                    self.put(&format!("\\{name}"));
                 }
                 _ if is_printable(character) => self.put(character.encode_utf8(&mut [0; 4])),
                 (..='\u{ff}', _) => self.put(&format!("\\x{code:02X}")),

@@ -107,7 +107,7 @@ impl<'a> Run<'a> {
                 self.run_loop(statement, items.required()?, depth, &scope, &mut output)?;
             }
             Object::Blocks(versions, scope) => {
-                self.run_first_version(&versions.clone(), &Rc::clone(scope), &mut output)?
+                self.run_first_version(&versions.clone(), &Rc::clone(scope), &mut output)?;
             }
             Object::Loop(_) | Object::Namespace(_) => return Err(callee.mismatch("a macro")),
         }

@@ -86,7 +86,7 @@ fn change_at(value: &mut Value, keys: &[Value], growth: Extent, method: &str, ar
             let list = Arc::get_mut(list).ok_or_else(shared)?;
             list.extent = list.extent.grown(growth, keys.len())?;
             let Some((key, rest)) = keys.split_first() else {
-                return change_list(&mut list.items, method, arguments);
+                return change_list(&mut list.items, method, &arguments);
             };
             let index = position(key.as_integer()?, list.items.len())?;
             change_at(&mut list.items[index], rest, growth, method, arguments)
@@ -109,7 +109,7 @@ fn change_at(value: &mut Value, keys: &[Value], growth: Extent, method: &str, ar
     }
 }
 
-fn change_list(items: &mut Vec<Value>, method: &str, arguments: Arguments) -> Result<Value> {
+fn change_list(items: &mut Vec<Value>, method: &str, arguments: &Arguments) -> Result<Value> {
     arguments
         .values()
         .find(|value| matches!(value, Value::Fault(_)))

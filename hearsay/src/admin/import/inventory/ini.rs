@@ -163,7 +163,7 @@ fn split_words(line: &str) -> Option<Vec<String>> {
             (Some(open), _) if open == character => quote = None,
             // Within double quotes, a backslash escapes only a quote or a backslash.
             (Some('"'), '\\') if !characters.as_str().starts_with(['"', '\\']) => {
-                word.get_or_insert_default().push('\\')
+                word.get_or_insert_default().push('\\');
             }
             (None | Some('"'), '\\') => word.get_or_insert_default().push(characters.next()?),
             _ => word.get_or_insert_default().push(character),

@@ -131,7 +131,7 @@ pub(super) fn of_json(mut variables: Variables, warnings: &mut Vec<Diagnostic>) 
         match variable {
             _ if variable.only_entry("__ansible_vault").is_some() => *variable = withhold(VAULT_REASON, 1, warnings),
             _ if let Some(Variable::Text(text)) = variable.only_entry(UNSAFE_KEY) => {
-                *variable = without_templating(text.clone())
+                *variable = without_templating(text.clone());
             }
             Variable::List(items) => items.iter_mut().for_each(|item| withhold_vaults(item, warnings)),
             Variable::Map(entries) => entries.iter_mut().for_each(|(_, item)| withhold_vaults(item, warnings)),
