@@ -130,8 +130,8 @@ pub enum Error {
          check that members call serve_shards with this name and reach each other, or wait longer"
     )]
     KeyNotServed(String),
-    /// Keys of a set of shards have not reached another member. After a drain they are still here, and after a leave
-    /// their states are lost.
+    /// Keys of a set of shards have not reached another member. After a drain they are still here, unless their
+    /// states cannot be written as JSON. After a leave their states are lost.
     #[error(
         "no other member has taken {keys} keys of the shards {name:?}: \
          see the log, and check that another one serves them, is reachable, and is not draining"

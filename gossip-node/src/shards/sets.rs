@@ -106,14 +106,16 @@ impl ShardSets {
             .await;
 
             let progress = link.progress.borrow();
-            match progress.handover {
-                Handover::Done if progress.is_draining => {}
-                Handover::LastHost(keys) => warn!(keys, "no other member serves the shards {:?}", link.name()),
-                _ => {
-                    let keys = progress.keys_left;
-                    return Err(Error::ShardsNotHandedOver { name: link.name().to_owned(), keys });
+            let keys = match progress.handover {
+                Handover::Done if progress.is_draining => continue,
+                Handover::LastHost(keys) => {
+                    warn!(keys, "no other member serves the shards {:?}", link.name());
+                    continue;
                 }
-            }
+                Handover::Failed(keys) => keys,
+                Handover::Done | Handover::UnderWay => progress.keys_left,
+            };
+            return Err(Error::ShardsNotHandedOver { name: link.name().to_owned(), keys });
         }
         Ok(())
     }

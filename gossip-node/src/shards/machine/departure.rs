@@ -37,7 +37,6 @@ pub(in crate::shards) enum Handover {
 pub(super) enum Departure {
     Giving {
         until: Instant,
-        states_lost_before: u64,
     },
     Telling {
         result: Handover,
@@ -58,7 +57,7 @@ impl Departure {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         match *self {
-            Self::Giving { until, .. } | Self::Telling { until, .. } | Self::Lingering { until, .. } => Some(until),
+            Self::Giving { until } | Self::Telling { until, .. } | Self::Lingering { until, .. } => Some(until),
             Self::Over(_) => None,
         }
     }
@@ -68,10 +67,7 @@ impl<C> Machine<C> {
     pub(in crate::shards) fn handle_leave(&mut self, now: Instant) {
         let begun = match self.role {
             Role::Caller => Departure::Over(Handover::Done),
-            _ => Departure::Giving {
-                until: now + STALL_TIMEOUT,
-                states_lost_before: self.store.counters.states_lost,
-            },
+            _ => Departure::Giving { until: now + STALL_TIMEOUT },
         };
         self.departure.get_or_insert(begun);
         self.review(now);
@@ -82,21 +78,25 @@ impl<C> Machine<C> {
         match self.departure {
             Some(Departure::Over(result)) => result,
             Some(_) => Handover::UnderWay,
-            None if self.role == Role::Draining => self.progress_of_giving(),
+            None if self.role == Role::Draining => match self.progress_of_giving() {
+                Handover::UnderWay => Handover::UnderWay,
+                _ if self.keys_lost() > 0 => Handover::Failed(self.keys_left() + self.keys_lost()),
+                result => result,
+            },
             None => Handover::Done,
         }
     }
 
     pub(super) fn on_progress(&mut self, now: Instant) {
-        if let Some(Departure::Giving { until, .. }) = &mut self.departure {
+        if let Some(Departure::Giving { until }) = &mut self.departure {
             *until = now + STALL_TIMEOUT;
         }
     }
 
     pub(super) fn continue_departure(&mut self, now: Instant) {
         match self.departure {
-            Some(Departure::Giving { until, states_lost_before }) => {
-                let lost = (self.store.counters.states_lost - states_lost_before) as usize;
+            Some(Departure::Giving { until }) => {
+                let lost = self.keys_lost();
                 let result = match self.progress_of_giving() {
                     // A host that is draining or dead may still come back as an owner.
                     Handover::UnderWay | Handover::Failed(_) if now < until => return,
@@ -138,6 +138,11 @@ impl<C> Machine<C> {
     pub(in crate::shards) fn keys_left(&self) -> usize {
         let parcels = self.peers.values().filter_map(|peer| peer.outgoing.as_ref());
         self.store.key_count() + parcels.map(|parcel| parcel.key_count).sum::<usize>()
+    }
+
+    /// Returns the number of keys whose states could not be written during this drain or leave.
+    fn keys_lost(&self) -> usize {
+        (self.store.counters.states_lost - self.states_lost_before) as usize
     }
 
     fn progress_of_giving(&self) -> Handover {

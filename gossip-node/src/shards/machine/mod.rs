@@ -99,6 +99,8 @@ pub(super) struct Machine<C> {
     version: u64,
     /// True if the agent has the tag for draining.
     is_draining: bool,
+    /// The count of lost states at the beginning of the drain or the leave. Any further loss fails it.
+    states_lost_before: u64,
     /// The other members, except those that have left.
     peers: BTreeMap<SocketAddr, Peer>,
     /// True if a host has come, gone or changed its role since the last review.
@@ -131,6 +133,7 @@ impl<C> Machine<C> {
             role: Role::Caller,
             version: 1,
             is_draining: false,
+            states_lost_before: 0,
             peers: BTreeMap::new(),
             have_hosts_changed: false,
             placement: Placement::new(sizes.slot_count),
@@ -282,6 +285,9 @@ impl<C> Machine<C> {
 
     fn update_role(&mut self) {
         if self.role != self.due_role() {
+            if self.role == Role::Owner {
+                self.states_lost_before = self.store.counters.states_lost;
+            }
             self.role = self.due_role();
             self.version += 1;
             self.have_hosts_changed = true;

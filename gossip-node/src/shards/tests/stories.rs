@@ -241,6 +241,29 @@ async fn an_unreadable_state_survives_until_a_rollback_and_an_unwritable_one_fai
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unwritable_state_fails_the_drain_and_the_leave_after_it() {
+    let network = MemoryNetwork::seeded(1);
+    let (mut owner, at_first) = start_host(&network, 0, Grids).await;
+    let (mut other, _at_second) = start_host(&network, 1, Grids).await;
+    sleep(MS(1000)).await;
+    at_first.call("grid", &READ).await.unwrap();
+
+    let mut drained = owner.drain(MS(5000)).await;
+    if drained.is_ok() {
+        // The key belongs to the other member.
+        owner.undrain(MS(5000)).await.unwrap();
+        std::mem::swap(&mut owner, &mut other);
+        drained = owner.drain(MS(5000)).await;
+    }
+    for result in [drained, owner.leave().await] {
+        assert!(
+            matches!(result, Err(Error::ShardsNotHandedOver { keys: 1, .. })),
+            "{result:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_whose_keys_nobody_takes_serves_them_and_its_leave_fails() {
     let network = MemoryNetwork::seeded(1);
     let (a, at_a) = start_host(&network, 0, Texts::default()).await;
