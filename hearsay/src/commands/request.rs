@@ -41,7 +41,11 @@ impl RequestArguments {
         let payload = super::read_payload_up_to(self.payload, gossip_node::REQUEST_MAX)?;
         let body = payload_body(&payload, fields);
 
-        let response = client.send("POST", REQUESTS_PATH, &body).await?;
+        let response = match client.send("POST", REQUESTS_PATH, &body).await {
+            // The agent may have passed the request on before its connection broke.
+            Err(Error::Lost(reason)) => return Err(Error::Unconfirmed(reason)),
+            result => result?,
+        };
         if json {
             output::print(response)
         } else {

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use hearsay_testing::until;
 
-use crate::support::{Agent, Process, Sandbox};
+use crate::support::{Agent, Process, Sandbox, Signal};
 
 /// Starts a handler that runs `script` for the query `job`, and waits until it responds. The agent must be n2. The
 /// script finds the request's payload in `$word`.
@@ -105,6 +105,21 @@ fn a_handler_gets_a_long_payload() {
         "1048575",
         "{counted:?}"
     );
+}
+
+#[test]
+fn a_request_may_have_run_if_its_own_agent_dies() {
+    let sandbox = Sandbox::new(239);
+    let [n1, n2, _n3] = sandbox.start_three_agents();
+    let began = sandbox.path("began");
+    let _handler = spawn_job_handler(&n2, &[], &format!("touch {began:?}; sleep 5"));
+
+    let mut command = n1.command(&["request", "n2", "job", "work"]);
+    let mut request = Process(command.stderr(Stdio::null()).spawn().unwrap());
+    until("the handler begins", || began.exists());
+    n1.signal(Signal::KILL);
+
+    assert_eq!(request.0.wait().unwrap().code(), Some(4));
 }
 
 #[test]
