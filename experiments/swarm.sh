@@ -36,6 +36,7 @@ done
 [ -n "$plan" ] || { usage >&2; fail 'name a plan'; }
 [ -f "$plan" ] || [ ! -f "$here/plans/$plan.toml" ] || plan=$here/plans/$plan.toml
 [ -f "$plan" ] || fail "there is no plan $plan"
+plan=$(readlink -f -- "$plan")
 
 engine=${DOCKER_HOST:-$(docker context inspect --format '{{.Endpoints.docker.Host}}')}
 [[ $engine == unix://* ]] ||
@@ -105,8 +106,8 @@ code=0
 trap : INT
 docker run "${labels[@]}" --name "$name-master" --network "$name" --user "$(id -u):$(id -g)" \
     --env "HEARSAY_COMMIT=$commit" --env "HEARSAY_DIRTY=$dirty" --volume "$out:$out" \
-    --volume "$(readlink -f -- "$plan"):/plan.toml:ro" --volume "$work/token:/token:ro" \
-    "$name" run /plan.toml --await-nodes --token-file /token --out "$out" || code=$?
+    --volume "$(dirname -- "$plan"):/plan:ro" --volume "$work/token:/token:ro" \
+    "$name" run "/plan/${plan##*/}" --await-nodes --token-file /token --out "$out" || code=$?
 trap - INT
 
 latest=$(readlink -- "$out/latest" || true)
