@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::Fleet;
 use crate::following::stop_process;
+use crate::updates::backup::restore_backup;
 
 #[test]
 fn a_host_notices_drift_by_itself_and_repairs_nothing() {
@@ -66,6 +67,26 @@ fn a_sync_spreads_neither_a_trial_nor_what_was_rolled_back() {
     fleet.assert_exit("drift", 4, "h4  behind fleet");
     assert!(sync().contains(&format!("from update {first}\n")));
     assert_eq!(fleet.ports(), "81 80");
+}
+
+#[test]
+fn a_restored_server_syncs_nothing_until_the_next_apply() {
+    let fleet = Fleet::with_hosts(1);
+    fleet.apply("1 updated");
+    let (file, data) = (fleet.path("backup.tar.gz"), fleet.path("demo/server"));
+    let (file, data) = (file.to_str().unwrap(), data.to_str().unwrap());
+    fleet.demo.run_ok(&["server", "backup", file, "--data", data]);
+    fleet.set_port("81");
+    fleet.apply("1 updated");
+
+    assert_eq!(restore_backup(&fleet.demo, file).code, Some(0));
+    fleet.demo.run_ok(&["demo", "up", "1"]);
+    fleet.assert_exit("drift", 4, "restored from a backup, so only an apply changes it");
+    fleet.assert_exit("update sync fleet --on all", 1, "restored from a backup");
+    assert_eq!(fleet.ports(), "81");
+
+    fleet.apply("1 unchanged");
+    fleet.assert_exit("update sync fleet --on all", 0, "no host is lagging");
 }
 
 #[test]

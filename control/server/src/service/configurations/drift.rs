@@ -16,7 +16,7 @@ use hearsay_web::Problem;
 use serde::Serialize;
 
 use super::read_inventory;
-use super::standing::{self, Lag, Standing};
+use super::standing::{self, Hold, Lag, Standing};
 use crate::service::App;
 use crate::service::access::Account;
 use crate::service::components::choose_visible_hosts;
@@ -74,8 +74,13 @@ impl DriftReport {
                 host,
                 configuration: release.name.clone(),
                 version: release.version.clone(),
-                reason: lag.map(|Lag { reason, held_by, .. }| match held_by {
-                    Some(id) => format!("{reason}. Update {id} was rolled back here, so no sync changes it"),
+                reason: lag.map(|Lag { reason, hold, .. }| match hold {
+                    Some(Hold::RolledBack(id)) => {
+                        format!("{reason}. Update {id} was rolled back here, so no sync changes it")
+                    }
+                    Some(Hold::ServerRestored) => {
+                        format!("{reason}. The server was restored from a backup, so only an apply changes it")
+                    }
                     None => reason,
                 })?,
             })

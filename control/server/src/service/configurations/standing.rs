@@ -31,7 +31,7 @@ impl Standing {
     pub(super) fn due_hosts(&self) -> impl Iterator<Item = &String> {
         let hosts = self.hosts.iter().flatten();
         hosts
-            .filter(|(_, lag)| lag.as_ref().is_some_and(|lag| lag.held_by.is_none()))
+            .filter(|(_, lag)| lag.as_ref().is_some_and(|lag| lag.hold.is_none()))
             .map(|(host, _)| host)
     }
 }
@@ -40,8 +40,16 @@ impl Standing {
 pub(super) struct Lag {
     pub(super) reason: String,
     pub(super) delivery: Arc<Delivery>,
-    /// The update whose rollback a sync would undo on this host, if any.
-    pub(super) held_by: Option<JobId>,
+    pub(super) hold: Option<Hold>,
+}
+
+/// The reason why only a new apply may change a host.
+#[derive(Clone, Copy)]
+pub(super) enum Hold {
+    /// A sync would undo the rollback of this update.
+    RolledBack(JobId),
+    /// The server was restored from a backup after the apply. The host may have a later one, or later variables.
+    ServerRestored,
 }
 
 /// Returns the hosts that have the configuration `name`, each with its entry.
@@ -88,7 +96,7 @@ pub(super) fn find(
             // Variables and secrets stay changed after a rollback, so even the old folder may give the same files again.
             for (host, id) in restored_hosts(&update, withdrawn.iter()) {
                 if let Some(Some(lag)) = hosts.as_mut().ok().and_then(|hosts| hosts.get_mut(&host)) {
-                    lag.held_by = Some(id);
+                    lag.hold.get_or_insert(Hold::RolledBack(id));
                 }
             }
             found.push(Standing { update, hosts, claimed });
@@ -153,6 +161,9 @@ fn compare(
     let scope = folder.scope(&inventory.hosts).context("its --on")?;
     let mut resolver = Resolver::new(folder, inventory)?;
 
+    let is_restored = store.restored_at()?.is_some_and(|at| update.created_at <= at);
+    let hold = is_restored.then_some(Hold::ServerRestored);
+
     let mut hosts = BTreeMap::new();
     let is_concerned = |name: &String| claimed.contains(name) && scope.contains(name);
     for host in inventory.hosts.iter().filter(|host| is_concerned(&host.name)) {
@@ -167,10 +178,7 @@ fn compare(
         };
 
         let delivery = Arc::new(delivery);
-        hosts.insert(
-            host.name.clone(),
-            reason.map(|reason| Lag { reason, delivery, held_by: None }),
-        );
+        hosts.insert(host.name.clone(), reason.map(|reason| Lag { reason, delivery, hold }));
     }
     Ok(hosts)
 }

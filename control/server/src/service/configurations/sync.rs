@@ -13,7 +13,7 @@ use hearsay_control::model::update::NewUpdate;
 use hearsay_web::Problem;
 
 use super::read_inventory;
-use super::standing::{self, Standing};
+use super::standing::{self, Hold, Standing};
 use crate::service::App;
 use crate::service::updates::generate_ticket;
 use crate::store::Store;
@@ -50,9 +50,21 @@ impl App {
         }
 
         let lags = found.iter().flat_map(|standing| standing.hosts.iter().flatten());
-        let held = lags
-            .filter_map(|(host, lag)| Some((host.clone(), lag.as_ref()?.held_by?)))
-            .collect();
+        let mut held = BTreeMap::new();
+        let mut is_restored = false;
+        for (host, hold) in lags.filter_map(|(host, lag)| Some((host, lag.as_ref()?.hold?))) {
+            match hold {
+                Hold::RolledBack(id) => _ = held.insert(host.clone(), id),
+                Hold::ServerRestored => is_restored = true,
+            }
+        }
+        if is_restored {
+            let detail = format!(
+                "the server was restored from a backup, so these hosts may have a later {name} than it knows: run \
+                 `hearsay apply`. Nothing was started"
+            );
+            return Err(Problem::new(409, "conflict", detail));
+        }
 
         // An apply that cannot be rendered, or whose hosts are absent, must not keep the others from their turn.
         let is_ready = |standing: &Standing| standing.due_hosts().any(|host| self.is_connected(host));
@@ -72,7 +84,7 @@ impl App {
             .collect();
         let due = hosts
             .into_iter()
-            .filter_map(|(host, lag)| Some((host, lag.filter(|lag| lag.held_by.is_none())?.delivery)));
+            .filter_map(|(host, lag)| Some((host, lag.filter(|lag| lag.hold.is_none())?.delivery)));
         let deliveries = Deliveries::from_iter(due);
 
         let source = update.sync_of.unwrap_or(update.id);
