@@ -1,4 +1,4 @@
-//! Finds out within milliseconds that a member's process has ended, and tells all members.
+//! Finds out within a few round trips that a member's process has ended, and tells all members.
 //!
 //! The driver keeps idle connections to the members that this node *watches*, and reports what happens to them. That
 //! evidence starts an [`Inquiry`]. If the inquiry ends with a death, a *notice* floods the cluster.

@@ -184,8 +184,8 @@ async fn remove_job(client: &Client, id: JobId, json: bool) -> Result<(), Error>
 
     for Artifact { sha256 } in artifacts {
         output::warn(format_args!(
-            "warning: a file or folder of job {id} stays on the server, unencrypted, and goes into backups. To erase \
-             it: hearsay artifact rm {}",
+            "warning: a file or folder of job {id} stays on the server, and goes into backups. To erase it: \
+             hearsay artifact rm {}",
             output::escape(&sha256)
         ));
     }

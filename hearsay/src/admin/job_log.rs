@@ -72,7 +72,7 @@ impl JobLogArguments {
         }
 
         if progress.has_hidden_output {
-            let reason = "the output of a dry run shows the content of files, so it needs the role operator";
+            let reason = "this output shows the content of files, so it needs the role operator";
             return Err(Error::Failed(reason.to_owned()));
         }
         progress.check_complete()

@@ -285,6 +285,9 @@ impl Client {
             DRAIN_PATH | LONG_MESSAGES_PATH | OWNERS_PATH | REQUESTS_PATH | SEEN_PATH | SYNC_PATH => TRANSFER_TIMEOUT,
             _ if is_file => TRANSFER_TIMEOUT,
             path if path.starts_with("/api/queries/") || path.starts_with(STATE_PATH) => TRANSFER_TIMEOUT,
+            // The server renders a folder for all its hosts before it responds.
+            path if path.starts_with("/api/configurations/") || path.starts_with("/api/drift") => TRANSFER_TIMEOUT,
+            path if path.ends_with("/sync") => TRANSFER_TIMEOUT,
             path if path.ends_with(ADVICE_PATH) => ADVICE_TIMEOUT,
             _ => RESPONSE_TIMEOUT,
         };

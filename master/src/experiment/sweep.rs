@@ -1,7 +1,8 @@
 //! Conducts the runs of a plan one after the other.
 //!
-//! Consecutive runs with the same repetition and protocol share a cluster, which grows as needed, unless one has a
-//! program or application traffic. Any other run gets a new cluster, so that it does not depend on what ran before.
+//! Consecutive runs with the same repetition, protocol, network and groups share a cluster, which grows as needed,
+//! unless one has a program or application traffic. Any other run gets a new cluster, so that it does not depend on
+//! what ran before.
 
 use std::time::Duration;
 

@@ -199,7 +199,7 @@ pub(super) async fn log(
         .iter()
         .any(|stage| reader.visibility.hides_output(&stage.action))
     {
-        let detail = "the output of a dry run shows the content of files, so it needs the role operator";
+        let detail = "this output shows the content of files, so it needs the role operator";
         return Err(Problem::new(403, "not allowed", detail));
     }
 

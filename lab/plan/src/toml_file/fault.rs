@@ -69,8 +69,8 @@ pub(super) struct FaultTable {
     #[serde(default)]
     at: Span,
     /// Restricts the fault to the links between its `nodes` and these peers, in the fault's direction. Write `{ named =
-    /// ["n002"] }` or `{ random = 2 }`. A sleep, a pause, a leave, a crash and churn cannot have peers. By default, all
-    /// links are affected.
+    /// ["n002"] }` or `{ random = 2 }`. A sleep, a pause, a leave, a crash, a kill and churn cannot have peers. By
+    /// default, all links are affected.
     peers: Option<Nodes>,
     /// Repeats the fault at the same nodes. Only `drop_next` and a fault with a `duration` or a `restart` can repeat.
     /// By default it happens once.
