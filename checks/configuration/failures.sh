@@ -3,7 +3,7 @@
 # POINTS may name some of the points at which processes are killed.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
-# minutes: 15
+# minutes: 18
 # shellcheck source=checks/configuration/shop.sh
 . "$(dirname "${BASH_SOURCE[0]}")/shop.sh"
 
@@ -118,6 +118,29 @@ check_unhealthy() {
         "listen 80; {% if inventory_hostname == 'h3' %}return 500;{% endif +%}"
     is_rolled_back 'restored restored restored' "${pace[@]}" "${soak[@]}"
     is true shown '.reason | contains("h3") and contains("500")'
+}
+
+# The unit `group` only groups its part, as Debian's `postgresql` does, so it stays active when the daemon dies.
+check_grouped() {
+    local units=grouped-files/etc/systemd/system
+    mkdir -p "$units" grouped
+    printf '%s\n' '[Unit]' Wants=part.service '[Service]' Type=oneshot RemainAfterExit=yes ExecStart=/bin/true \
+        >"$units/group.service"
+    printf '%s\n' '[Unit]' PartOf=group.service '[Service]' 'ExecStart=/bin/sh /etc/part.sh' >"$units/part.service"
+    for host in "${hosts[@]}"; do docker cp grouped-files/etc "$name-$host:/"; done
+    each run 'echo "exec sleep infinity" >/etc/part.sh && systemctl daemon-reload && systemctl start group'
+
+    printf '%s\n' 'on = "all"' 'file."/etc/part.sh" = { content = "exit 1", restart = "group" }' >grouped/all.toml
+    begin_apply grouped "${soak[@]}"
+    ends 1 ROLLED_BACK
+    says part.service
+    everywhere 'active active' on 'systemctl is-active group part | xargs'
+
+    printf '%s\n' 'on = "all"' 'unit.group = { running = false }' >grouped/all.toml
+    applies 'h1 h2 h3' grouped
+    everywhere 'inactive inactive' on 'systemctl is-active group part | xargs'
+    undo "$id"
+    everywhere 'active active' on 'systemctl is-active group part | xargs'
 }
 
 # ---- absent hosts ----
@@ -257,6 +280,7 @@ checks \
     broken 'a file that fails its check, on the canary or on the last host, is taken back everywhere' \
     deadly 'so is a file that passes its check and kills memcached, which then runs again' \
     unhealthy 'so is a file with which nginx runs but answers with errors' \
+    grouped 'so is a file that kills a part of a unit; a rollback starts the parts of a stopped unit' \
     absent 'an absent host stops the apply; if it is skipped, it is behind until a sync' \
     away 'a host that is off during the rollback restores on its return' \
     power 'a host that loses power between its files and their check returns to the old state, as do the others' \

@@ -373,18 +373,18 @@ check_leaving() {
     set_up_example
     rm shop/cache.toml
     commit
+    exits 4 plan shop
+    says 'package memcached: has left the folder'
+    applies 'h2 h3' shop
     exits 0 plan shop
-    applies '' shop
     all_have example
     is '' unit_jobs
     run h2 'systemctl stop memcached'
     is_settled
 
-    # Only an apply that changes something can be rolled back.
     sed -i /robots.txt/d shop/web.toml
-    replace shop/all.toml manages controls
     commit
-    applies 'h1 h2 h3' shop
+    applies 'h2 h3' shop
     is "$(<shop/files/robots.txt)" on h2 'cat /var/www/shop/robots.txt'
     run h2 'echo edited >/var/www/shop/robots.txt'
     is_settled

@@ -439,6 +439,40 @@ pending() {
 }
 
 # Adds the hosts and runs these checks and further ones: package_checks [NAME TEXT]...
+# Applies a folder with these lines, and expects an outcome: applies_lines CODE STATE LINE...
+applies_lines() {
+    mkdir -p "$app"
+    printf '%s\n' 'on = "all"' "${@:3}" >"$app/all.toml"
+    begin_as apply "$app" "${pace[@]}" --ready 4s --soak 0s
+    noun=update
+    ends "$1" "$2"
+}
+
+check_declared() {
+    local state="echo \$(installed $app), \$(installed $app-lib), \$(installed $app-spare)"
+    library "$app-lib" 1
+    library "$app-spare" 1
+    service 1 '' "$app-lib 1.0"
+    service 2 '' "$app-lib 1.0"
+    publish_all
+    each run "$install $app-spare"
+
+    local common=("package.$app-spare.absent = true" "unit.$app.running = true")
+    common+=("file.'/etc/$app.conf' = { content = 'edited', restart = '$app' }")
+    applies_lines 1 ROLLED_BACK "package.$app.version = '1.0-1'" "${common[@]}" "health = '[ \$(uname -n) != h3 ]'"
+    everywhere 'absent, absent, 1.0-1' on "$state"
+
+    applies_lines 0 SUCCESSFUL "package.$app.version = '1.0-1'" "${common[@]}"
+    everywhere '1.0-1, 1.0-1, absent' on "$state"
+    all_run 1
+    quietly hearsay plan "$app"
+
+    applies_lines 0 SUCCESSFUL "package.$app.version = '2.0-1'" "${common[@]}"
+    all_run 2
+    roll_back "$id"
+    all_run 1
+}
+
 package_checks() {
     each enrol
     all_connected
@@ -461,6 +495,7 @@ package_checks() {
         patch 'a patch keeps the versions of its start, and a tracked component follows it there and back' \
         etc "a rollback undoes what the package's script did to /etc, and names the file that was edited since" \
         forecast 'the list and a dry run name the package whose installed version no repository has' \
+        declared 'a configuration installs, raises and removes packages, and is rolled back' \
         no_process 'a unit whose daemon exits at once gives a warning' \
         "$@"
 }
