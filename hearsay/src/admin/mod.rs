@@ -108,8 +108,8 @@ pub(crate) enum AdminCommand {
     /// Hosts with the same difference are listed together. There is no diff for a file that has secrets, or that not
     /// everybody may read.
     ///
-    /// Exits with 0 if nothing differs, with 4 if something does, and with 1 if the folder has a mistake or a host cannot
-    /// be compared.
+    /// Exits with 0 if nothing differs, with 4 if something does, and with 1 if the folder has a mistake or a host
+    /// cannot be compared.
     Plan(configuration::PlanArguments),
     /// Make hosts match a folder, and roll all of them back if one fails.
     ///

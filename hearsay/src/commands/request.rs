@@ -1,5 +1,5 @@
-//! Implements `hearsay request`, which sends a request to one member through the local agent, and writes the response to
-//! standard output.
+//! Implements `hearsay request`, which sends a request to one member through the local agent, and writes the response
+//! to standard output.
 
 use std::time::Duration;
 

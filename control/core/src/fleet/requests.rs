@@ -98,7 +98,8 @@ impl Fleet {
         })
     }
 
-    /// Returns those of the `chosen` hosts that are connected. Refuses any other, unless it may be skipped and one is left.
+    /// Returns those of the `chosen` hosts that are connected. Refuses any other, unless it may be skipped and one is
+    /// left.
     pub(super) fn present_hosts(&self, chosen: &[String], skip_absent: bool) -> Result<Vec<String>, Refusal> {
         let is_absent = |host: &&String| self.engine.absent_since(host).is_some();
         let present: Vec<String> = chosen.iter().filter(|host| !is_absent(host)).cloned().collect();

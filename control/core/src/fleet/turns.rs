@@ -194,8 +194,8 @@ impl Fleet {
 }
 
 impl Rollout {
-    /// Returns whether other hosts are the canaries for all changes of a configuration on this host. That is not so for a
-    /// leader with a change of its own.
+    /// Returns whether other hosts are the canaries for all changes of a configuration on this host. That is not so for
+    /// a leader with a change of its own.
     fn has_canaries_for(&self, host: &str) -> bool {
         let row = &self.hosts[host].row;
         let canaries = self.hosts.values().filter(|other| other.row.canary);

@@ -266,8 +266,8 @@ fn truncate_lines(lines: &[String]) -> Vec<String> {
     truncate_list(lines, LINES_MAX)
 }
 
-/// Truncates a list to `max` lines, and each line to `LINE_BYTES_MAX` bytes. If lines are dropped, the last line says how
-/// many.
+/// Truncates a list to `max` lines, and each line to `LINE_BYTES_MAX` bytes. If lines are dropped, the last line says
+/// how many.
 fn truncate_list(lines: &[String], max: usize) -> Vec<String> {
     let kept = if lines.len() > max { max - 1 } else { lines.len() };
     let rest = (kept < lines.len()).then(|| format!("and {} more", lines.len() - kept));

@@ -1,7 +1,7 @@
 //! Examines, writes and copies the files that a configuration manages.
 //!
-//! Unlike `hearsay put`, nothing here follows a symbolic link at a managed path. The link itself is replaced, as Ansible
-//! does it.
+//! Unlike `hearsay put`, nothing here follows a symbolic link at a managed path. The link itself is replaced, as
+//! Ansible does it.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Write as _};
@@ -73,8 +73,8 @@ pub(crate) fn digest(path: &Path) -> io::Result<Option<Digest>> {
 
 /// Returns a unified diff from the file at a path to `content`.
 ///
-/// There is none if either side is no text, is large, may not be read by everybody, or has one of the `secrets`. Private
-/// files often have passwords that nobody has declared.
+/// There is none if either side is no text, is large, may not be read by everybody, or has one of the `secrets`.
+/// Private files often have passwords that nobody has declared.
 pub(crate) fn diff<'a>(
     path: &str,
     wanted: &ManagedFile,

@@ -111,7 +111,8 @@ struct PackageFields {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "File"))]
 #[serde(deny_unknown_fields, expecting = "a table, such as { template = \"motd.j2\" }")]
 struct FileFields {
-    /// The path of a Jinja template, in the folder or in its `templates`. A variable that it uses, and that nobody sets, is an error.
+    /// The path of a Jinja template, in the folder or in its `templates`. A variable that it uses, and that nobody
+    /// sets, is an error.
     template: Option<String>,
     /// The path of a file, in the folder or in its `files`. It is copied as it is.
     source: Option<String>,
@@ -154,7 +155,8 @@ struct UnitFields {
 }
 
 impl Declaration {
-    /// Reads the file `name`. It is `None` if the file has only comments. `has_file` says whether the folder has a path.
+    /// Reads the file `name`. It is `None` if the file has only comments. `has_file` says whether the folder has a
+    /// path.
     pub(super) fn parse(name: &str, text: &str, has_file: impl Fn(&str) -> bool) -> Result<Option<Self>> {
         let at = |offset: usize, error: Error| {
             let line = text

@@ -20,7 +20,8 @@ use super::database::{Database, Result, SqlRow, StoreError, params};
 use super::rows::{read_json, read_u64, sql_int, to_json, upsert, write_event};
 use super::{Store, batches};
 
-/// The number of successful updates of a configuration to which a rollback may lead back, even if they are not standing.
+/// The number of successful updates of a configuration to which a rollback may lead back, even if they are not
+/// standing.
 const RECENT_UPDATES_MAX: u32 = 20;
 
 /// The query parameters that select the updates of a list.

@@ -1,5 +1,5 @@
-//! Inserts the values of parameters into the parsed TOML of a job file. `hearsay_control::template` does that in JSON, so this
-//! module converts the file, copies the result back, and finds the lines of mistakes.
+//! Inserts the values of parameters into the parsed TOML of a job file. `hearsay_control::template` does that in JSON,
+//! so this module converts the file, copies the result back, and finds the lines of mistakes.
 
 use hearsay_control::model::job::NewJob;
 use hearsay_control::model::secret::MASK_ONLY_PREFIX;

@@ -1,5 +1,5 @@
-//! Tests `hearsay plan`, `apply` and `drift` on a demo. Its hosts share one disk, so each has its files in a folder of its
-//! own. Units need systemd, and are tested by the long checks of the area `configuration`.
+//! Tests `hearsay plan`, `apply` and `drift` on a demo. Its hosts share one disk, so each has its files in a folder of
+//! its own. Units need systemd, and are tested by the long checks of the area `configuration`.
 
 mod drift;
 mod files;

@@ -82,8 +82,8 @@ pub(in crate::steps) fn search(component: &ComponentFolder) -> Result<()> {
     write(component, &SavedDrift { ticket: record.ticket.clone(), drift })
 }
 
-/// Adds the fingerprint and the drift to the entry of a configuration in the facts. A configuration that manages nothing
-/// here any more has no entry.
+/// Adds the fingerprint and the drift to the entry of a configuration in the facts. A configuration that manages
+/// nothing here any more has no entry.
 pub(in crate::steps) fn describe(
     component: &ComponentFolder,
     records: &[Record],

@@ -1,5 +1,5 @@
-//! Examines the packages that a configuration declares, and prepares their changes. Installing and restoring them is the
-//! same as for an update of one package.
+//! Examines the packages that a configuration declares, and prepares their changes. Installing and restoring them is
+//! the same as for an update of one package.
 
 use std::collections::BTreeMap;
 
@@ -46,8 +46,8 @@ pub(in crate::steps) fn declared_versions(
     Ok(versions)
 }
 
-/// Stores the files with which the `differing` ones of the `declared` packages change, and return. Returns the package manager, unless there are
-/// no such packages, and the details for the update's record.
+/// Stores the files with which the `differing` ones of the `declared` packages change, and return. Returns the package
+/// manager, unless there are no such packages, and the details for the update's record.
 pub(in crate::steps) fn prepare_declared(
     context: &mut StepContext,
     ticket: &Ticket,

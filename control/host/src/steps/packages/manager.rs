@@ -69,7 +69,8 @@ pub(super) struct Transaction {
     pub(super) removed: Vec<Package>,
     /// True if needrestart, which a hook of apt may run, is told to do nothing.
     pub(super) suspends_needrestart: bool,
-    /// True if it removes only packages that an update has added. The host has done without those, however vital they are.
+    /// True if it removes only packages that an update has added. The host has done without those, however vital they
+    /// are.
     pub(super) is_undoing: bool,
 }
 

@@ -53,8 +53,8 @@ struct PackageDetails {
     /// True if the release's package was only installed as a dependency before the update.
     #[serde(default)]
     was_dependency: bool,
-    /// For a configuration: the changing packages that it names, except dependencies that it removes. They take the place
-    /// of the release's own package.
+    /// For a configuration: the changing packages that it names, except dependencies that it removes. They take the
+    /// place of the release's own package.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     declared: Vec<String>,
 }

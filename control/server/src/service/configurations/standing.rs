@@ -1,7 +1,7 @@
 //! Finds the folder that each host should have, and the hosts that are *behind* it.
 //!
-//! A host should have the newest successful apply whose `--on` includes it. So a folder that was only tried on some hosts
-//! never spreads to the others. A host is behind if it lacks that version, or would now get other files from it.
+//! A host should have the newest successful apply whose `--on` includes it. So a folder that was only tried on some
+//! hosts never spreads to the others. A host is behind if it lacks that version, or would now get other files from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -93,7 +93,8 @@ pub(super) fn find(
         let claimed = BTreeSet::from_iter(unclaimed.extract_if(.., |host| scope.contains(host)));
         if !claimed.is_empty() {
             let mut hosts = folder.and_then(|folder| compare(store, inventory, &update, &folder, &holders, &claimed));
-            // Variables and secrets stay changed after a rollback, so even the old folder may give the same files again.
+            // Variables and secrets stay changed after a rollback, so even the old folder may give the same files
+            // again.
             for (host, id) in restored_hosts(&update, withdrawn.iter()) {
                 if let Some(Some(lag)) = hosts.as_mut().ok().and_then(|hosts| hosts.get_mut(&host)) {
                     lag.hold.get_or_insert(Hold::RolledBack(id));
