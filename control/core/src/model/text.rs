@@ -76,3 +76,14 @@ pub fn one_line(text: &str) -> String {
     }
     line
 }
+
+/// Returns a sentence to append to an error in `line`, if the line has a character that only looks like a space or a
+/// quote. Web pages and word processors put those in.
+#[must_use]
+pub fn lookalike_hint(line: &str) -> Option<String> {
+    let lookalike = line
+        .chars()
+        .find(|&character| "\u{a0}\u{200b}“”‘’".contains(character))?;
+    let code = u32::from(lookalike);
+    Some(format!(". The line has U+{code:04X}, which is no plain space or quote"))
+}

@@ -159,14 +159,10 @@ impl Declaration {
     /// path.
     pub(super) fn parse(name: &str, text: &str, has_file: impl Fn(&str) -> bool) -> Result<Option<Self>> {
         let at = |offset: usize, error: Error| {
-            let line = text
-                .as_bytes()
-                .iter()
-                .take(offset)
-                .filter(|byte| **byte == b'\n')
-                .count()
-                + 1;
-            anyhow!("{name}:{line}: {error:#}")
+            let before = text.bytes().take(offset);
+            let index = before.filter(|byte| *byte == b'\n').count();
+            let hint = text.lines().nth(index).and_then(text::lookalike_hint);
+            anyhow!("{name}:{}: {error:#}{}", index + 1, hint.unwrap_or_default())
         };
         let fields: DeclarationFields = toml::from_str(text).map_err(|error| {
             let offset = error.span().map_or(0, |span| span.start);

@@ -52,6 +52,7 @@ fn each_mistake_is_named_with_its_line() {
     let cases = [
         ("pakage.web = {}", "unknown key `pakage`"),
         ("file./etc/motd.content = ''", "put it in quotes"),
+        ("package.web\u{a0}= {}", "U+00A0"),
         ("package.web = true", "expected a table, such as {}"),
         (
             "package.web = { version = '1', absent = true }",

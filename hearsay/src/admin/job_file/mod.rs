@@ -12,6 +12,7 @@ use std::path::Path;
 
 use hearsay_control::model::action::Action;
 use hearsay_control::model::job::NewJob;
+use hearsay_control::model::text::lookalike_hint;
 use hearsay_control::template::{self, Values};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -43,17 +44,7 @@ impl JobFileError {
         };
 
         let line_index = before.matches('\n').count();
-        // Web pages and word processors put these characters in place of plain spaces and quotes.
-        let lookalike = text
-            .lines()
-            .nth(line_index)
-            .and_then(|line| line.chars().find(|&character| "\u{a0}\u{200b}“”‘’".contains(character)));
-        let hint = lookalike.map(|character| {
-            format!(
-                ". The line has U+{:04X}, which is no plain space or quote",
-                u32::from(character)
-            )
-        });
+        let hint = text.lines().nth(line_index).and_then(lookalike_hint);
 
         Error::Usage(format!(
             "{path}:{}: {message}{}",
