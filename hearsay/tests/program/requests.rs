@@ -117,7 +117,7 @@ fn a_request_may_have_run_if_its_own_agent_dies() {
     let mut command = n1.command(&["request", "n2", "job", "work"]);
     let mut request = Process(command.stderr(Stdio::null()).spawn().unwrap());
     until("the handler begins", || began.exists());
-    n1.signal(Signal::KILL);
+    n1.process.signal(Signal::KILL);
 
     assert_eq!(request.0.wait().unwrap().code(), Some(4));
 }
