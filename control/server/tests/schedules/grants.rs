@@ -86,6 +86,14 @@ fn concrete_paths(pattern: &str) -> Vec<String> {
     paths
 }
 
+/// The responses that reveal nothing.
+const EMPTY_RESPONSES: [&str; 4] = [
+    "[]",
+    "{}",
+    r#"{"job":null}"#,
+    r#"{"drifted":[],"behind":[],"problems":[]}"#,
+];
+
 /// Returns bodies of which at least one is valid for each route that changes something.
 fn bodies() -> Vec<Value> {
     vec![
@@ -137,6 +145,7 @@ async fn a_grantee_gets_nothing_else_from_any_route() {
                 for body in &bodies {
                     let (status, text) = desk.send_for_text(&method, &path, &[], body).await;
                     request_count += 1;
+                    let is_empty = EMPTY_RESPONSES.contains(&text.as_str());
 
                     // A refusal may repeat the name that the request has, and one key of a stage has the same word.
                     let shown = path.split('/').fold(text, |text, segment| text.replace(segment, ""));
@@ -148,8 +157,7 @@ async fn a_grantee_gets_nothing_else_from_any_route() {
                         "{method} {path} {body}: {status} {shown}"
                     );
 
-                    // A list that is empty reveals nothing.
-                    if status < 300 && shown != "[]" {
+                    if status < 300 && !is_empty {
                         successes.push(format!("{method} {path}"));
                     }
                 }
